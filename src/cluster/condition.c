@@ -228,6 +228,13 @@ static void step(struct cluster_thread *t)
 
 /* ---- peers ---- */
 
+static uint8_t measure_size_bits(const struct cluster_thread *t)
+{
+    const unsigned served = bitmap_count(&t->spread.serves);
+    const int64_t bytes = t->host.used_bytes(t->host.context) / (served ? served : 1);
+    return (uint8_t)(64 - __builtin_clzll(bytes > 0 ? (uint64_t)bytes : 1));
+}
+
 static void fill(struct cluster_link *link)
 {
     const struct cluster_thread *t = link->thread;
@@ -237,9 +244,11 @@ static void fill(struct cluster_link *link)
                                          .priority = t->condition->priorities[t->shared->node],
                                          .condition = t->conditions.of[t->shared->node],
                                          .flags = own_flags(t),
+                                         .size_bits = link_is_long(link) ? measure_size_bits(t) : 0,
                                          .exists = true};
     if (told->exists && told->condition == now.condition && told->trails == now.trails &&
-        told->linked == now.linked && told->flags == now.flags && told->priority == now.priority)
+        told->linked == now.linked && told->flags == now.flags && told->priority == now.priority &&
+        told->size_bits == now.size_bits)
         return;
     const size_t begun = link_message_begin(&link->out, LINK_CONDITION);
     write_byte(&link->out, now.condition);
@@ -247,6 +256,7 @@ static void fill(struct cluster_link *link)
     write_word(&link->out, now.linked);
     if (link->protocol >= PROTOCOL_0_5) write_byte(&link->out, now.flags);
     if (link->protocol >= PROTOCOL_0_5) write_varint(&link->out, now.priority);
+    if (link->protocol >= PROTOCOL_0_5) write_byte(&link->out, now.size_bits);
     link_message_end(&link->out, begun);
     *told = now;
 }
@@ -273,12 +283,16 @@ static void take(struct cluster_link *link, struct reader *reader)
     link->peer_linked = read_word(reader);
     const uint8_t flags = link->protocol >= PROTOCOL_0_5 ? read_byte(reader) : 0;
     const uint64_t priority = link->protocol >= PROTOCOL_0_5 ? read_varint(reader) : DEFAULT_PRIORITY;
-    reader_require(reader, condition < CONDITION_COUNT && priority <= UINT32_MAX);
+    const uint8_t size_bits = link->protocol >= PROTOCOL_0_5 ? read_byte(reader) : 0;
+    reader_require(reader, condition < CONDITION_COUNT && priority <= UINT32_MAX && size_bits < 64);
     if (reader->failed) return;
     /* Such a peer forwards its clients' commands even with the factor `all`. */
     link->thread->condition->may_be_chosen |= condition == CONDITION_CANNOT_WRITE;
-    link->peer_condition = (struct condition_notice){
-        .trails = trailed, .priority = (uint32_t)priority, .condition = (uint8_t)condition, .flags = flags};
+    link->peer_condition = (struct condition_notice){.trails = trailed,
+                                                     .priority = (uint32_t)priority,
+                                                     .condition = (uint8_t)condition,
+                                                     .flags = flags,
+                                                     .size_bits = size_bits};
     follow_newest_link(link->thread, link->log->node, NULL);
 }
 

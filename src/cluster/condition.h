@@ -1,7 +1,8 @@
 /* How well each member can serve. A node judges itself, and tells its peers whenever that changes:
  *
  *     LINK_CONDITION   enum node_condition u8 | the nodes that it trails u64 | its direct links u64 |
- *                      from protocol 12 on: enum condition_flag u8 | priority
+ *                      from protocol 12 on: enum condition_flag u8 | priority |
+ *                      on a long link the bits of its mean partition's size in bytes, or else 0: u8
  *
  * A node *trails* a member until it has all that a recent report of that member names. Placement chooses
  * holders by these facts (placement/rules/choice.h), and the home resigns by them.
@@ -38,7 +39,7 @@ struct vitals {
 struct condition_notice {
     uint64_t trails, linked;
     uint32_t priority;
-    uint8_t condition, flags;
+    uint8_t condition, flags, size_bits;
     bool exists;
 };
 

@@ -7,7 +7,7 @@
 
 #include "base/mutant.h"
 
-#define PATIENCE_US       500000  /* plus four round trips */
+#define PATIENCE_US       500000  /* plus four round trips, if frames may be on their way */
 #define START_PATIENCE_US 30000   /* while the node does not serve yet */
 #define UNLISTED_US       5000000 /* for a peer to acknowledge the last frames of an origin that has ended */
 #define LAG_US            1000000
@@ -338,14 +338,26 @@ static void catch_up_step(struct cluster_thread *t)
     }
 }
 
+/* Frames or a gap have arrived for all that the report names, so the line will bring nothing more of it. */
+static bool has_received_all(const struct cluster_thread *t, const struct vector_report *report)
+{
+    uint16_t alias;
+    uint64_t position;
+    for (struct reader reader = reader_of(report->positions); positions_next(&reader, &alias, &position);)
+        if (position && (!t->logs[alias] || furthest(t->logs[alias]) < position)) return false;
+    return true;
+}
+
 bool catch_up_is_stalled(const struct cluster_thread *t, const struct cluster_link *link)
 {
     const struct report_check *check = &t->checks[link->log->node];
     const int64_t patience_us = t->status->state == MEMBERSHIP_SERVING ? PATIENCE_US : START_PATIENCE_US;
     const int64_t since_us =
         t->repair.link == link ? check->progress_us : distances_wait_until_us(link, check->progress_us);
-    return check->report && check->report->alias == link->log->alias &&
-           t->now_us >= since_us + patience_us + 4 * link->trip_us;
+    if (!check->report || check->report->alias != link->log->alias || t->now_us < since_us + patience_us)
+        return false;
+    return t->now_us >= since_us + patience_us + 4 * link->trip_us ||
+           (link_is_long(link) && has_received_all(t, check->report));
 }
 
 static void catch_up_tick(struct cluster_thread *t)

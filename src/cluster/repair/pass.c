@@ -241,16 +241,19 @@ static bool start_exchange(struct cluster_thread *t, unsigned p)
 }
 
 /* How many exchanges may run. Each takes several round trips, so on a long line they are limited by the bytes
- * that they will bring, as judged by those that have ended. */
+ * that they will bring, as judged by those that have ended, and at first by the size of the source. */
 static unsigned find_window(const struct cluster_thread *t)
 {
     const struct repair_pass *pass = &t->repair;
     const int64_t room = atomic_load(&t->shared->backlog_limit) / 4;
     const unsigned ended = pass->exchanges + bitmap_count(&pass->staged);
     if (atomic_load(&t->shared->staged_bytes) > room) return 1;
-    if (!link_is_long(pass->link) || ended < EXCHANGES_LEAST / 2) return EXCHANGES_LEAST;
+    const unsigned size_bits = pass->link->peer_condition.size_bits;
+    if (!link_is_long(pass->link) || (ended < EXCHANGES_LEAST / 2 && !size_bits)) return EXCHANGES_LEAST;
     const uint64_t bytes_each =
-        1 + (pass->link->reader.bytes[CHANNEL_STREAM] - pass->stream_bytes_before) / ended;
+        ended < EXCHANGES_LEAST / 2
+            ? UINT64_C(1) << size_bits
+            : 1 + (pass->link->reader.bytes[CHANNEL_STREAM] - pass->stream_bytes_before) / ended;
     const uint64_t fitting = (uint64_t)(room < WINDOW_BYTES_MAX ? room : WINDOW_BYTES_MAX) / bytes_each;
     return fitting > EXCHANGES_LEAST ? (unsigned)fitting : EXCHANGES_LEAST;
 }
