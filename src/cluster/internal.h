@@ -18,12 +18,12 @@
 #include "cluster/wholeness/internal.h"
 #include "cluster/stream/interval.h"
 
-#define LINK_NONCE_BYTES 16
-#define SLOW_POLL_US     10000
-#define REPORT_FRESH_US  3000000    /* an origin whose last report is older is out of reach */
-#define LONG_TRIP_US     5000       /* more than a round trip within a region takes */
-#define TRANSFER_PAUSE_US 30000000 /* so long an interrupted transfer waits for the next link */
-#define LINK_OUT_MAX     (4U << 20) /* unsent bytes: above it, messages that are repeated are skipped */
+#define LINK_NONCE_BYTES  16
+#define SLOW_POLL_US      10000
+#define REPORT_FRESH_US   3000000    /* an origin whose last report is older is out of reach */
+#define LONG_TRIP_US      5000       /* more than a round trip within a region takes */
+#define TRANSFER_PAUSE_US 30000000   /* so long an interrupted transfer waits for the next link */
+#define LINK_OUT_MAX      (4U << 20) /* unsent bytes: above it, messages that are repeated are skipped */
 
 /* ---- replication logs ---- */
 
@@ -224,6 +224,8 @@ struct roster {
 /* The cluster thread's side of a struct cluster_check. */
 struct report_check {
     struct vector_report *report; /* NULL: there is none */
+    /* The sender's next one, or NULL. Only its positions surely name the frames of all that `report` has. */
+    struct vector_report *successor;
     int64_t began_us, progress_us;
     uint64_t progress;        /* any number that changes while frames bring it nearer */
     int64_t counted_began_us; /* of the last one that was counted */
@@ -235,7 +237,7 @@ struct report_check {
 /* A repair from one peer: an exchange for each partition that needs it. */
 struct repair_pass {
     struct parcel_route *route; /* a reference; NULL: there is no repair */
-    struct cluster_link *link; /* NULL also while it waits for its source to reconnect */
+    struct cluster_link *link;  /* NULL also while it waits for its source to reconnect */
     bool is_anti_entropy, has_failed, has_progress, has_stalled;
     enum distance_turn turn;
     bool has_caches;                /* anti-entropy includes partitions in which keys were evicted */
@@ -281,10 +283,10 @@ struct cluster_thread {
     int64_t table_changed_us, saves_after_us;
     uint64_t origins[ORIGIN_NODES]; /* of the members, when the table was last looked at */
     uint64_t reused[ORIGIN_NODES];  /* ... and the ended origins that they reuse */
-    int64_t linked_us[ORIGIN_NODES], heard_us[ORIGIN_NODES]; /* when that was last so */
-    int64_t duplicate_id_us;                                 /* when it was last reported; 0: never */
+    int64_t linked_us[ORIGIN_NODES], heard_us[ORIGIN_NODES];         /* when that was last so */
+    int64_t duplicate_id_us;                                         /* when it was last reported; 0: never */
     uint64_t sent_bytes[ORIGIN_NODES], received_bytes[ORIGIN_NODES]; /* on open links */
-    uint64_t logged_links;                                   /* node IDs */
+    uint64_t logged_links;                                           /* node IDs */
     /* frames */
     struct replog *logs[ORIGINS_MAX], *all_logs, *own;
     size_t log_bytes, unapplied_bytes;

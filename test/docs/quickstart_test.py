@@ -22,7 +22,8 @@ import npm  # noqa: E402
 import resp  # noqa: E402
 import server as servers  # noqa: E402
 import suite as redis_source  # noqa: E402
-from harness import Suite, equal, true, wait_until  # noqa: E402
+from admin import Admin, Suite  # noqa: E402
+from harness import equal, true, wait_for, wait_until  # noqa: E402
 from mock_store import MockStore  # noqa: E402
 from reader import Reader, without_comment  # noqa: E402
 from settling import settle  # noqa: E402
@@ -298,11 +299,11 @@ def two_regions(t, reader, start, check):
                         '16379': link, '-id 1': '-id %d' % node, '-site eu': '-site ' + seed[:2]}
         reader.start(command, lambda: listens(port))
     settle({x: types.SimpleNamespace(conn=functools.partial(resp.Conn, x)) for x in ports}, copies=4)
-    reader.names = {'-h eu-1': '-p %d' % ports[0]}
+    reader.names = {'weft-admin -h eu-1': '%s -p %d' % (Admin(t).words[0], ports[0])}
     status, = check.commands
     reader.typed.add(status)
-    wait_until(lambda: len(re.findall('Site (?:eu|us): nodes 2,.* would cost no data', reader.run(status + ' || true')))
-               == 2, 30, 'either site can be lost', 0.2)
+    wait_for(lambda: reader.run(status + ' || true'),  # on a busy machine DOCTOR has findings
+             lambda said: len(re.findall('Site (?:eu|us): nodes 2,.* would cost no data', said)) == 2, 'the status')
 
 
 @follows('docs/start/production.md', 'printf', 'cluster-node-id', 'export', 'redis-cli --tls')

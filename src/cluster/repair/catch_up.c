@@ -120,6 +120,9 @@ void catch_up_take_report(struct cluster_link *link, struct replog *log, struct 
     log->report = report;
     log->report_us = t->now_us;
     log->is_report_relayed = log != link->log;
+    struct report_check *check = &t->checks[log->node];
+    if (t->distances.far && check->report && check->report->alias == log->alias && !check->successor)
+        check->successor = vectors_retain(report);
     note_acks(t, log);
     spread_take_report(t, log);
     if (outdates_check(t, log)) abandon_check(t, log->node);
@@ -248,7 +251,8 @@ static void end_check(struct cluster_thread *t, unsigned node)
     note_verified(t, node);
     if (!atomic_load(&t->shared->checks[node].is_abandoned)) count_report(t, check);
     vectors_release(check->report);
-    check->report = NULL;
+    vectors_release(check->successor);
+    check->report = check->successor = NULL;
 }
 
 /* Changes while frames that the report names arrive or are applied. */
@@ -310,7 +314,8 @@ static void watch_check(struct cluster_thread *t, unsigned node)
     const struct replog *sender = t->logs[check->report->alias];
     const struct replog *source = t->repair.link ? t->repair.link->log : NULL;
     const uint64_t progress = measure_progress(t, node);
-    if (progress != check->progress || is_mid_frame(t, check->report) || awaits_far_frames(t, check->report))
+    if (progress != check->progress || is_mid_frame(t, check->report) ||
+        awaits_far_frames(t, check->successor ? check->successor : check->report))
         check->progress_us = t->now_us;
     check->progress = progress;
     note_verified(t, node);
@@ -385,7 +390,10 @@ static void catch_up_tick(struct cluster_thread *t)
 
 static void destroy(struct cluster_thread *t)
 {
-    for (unsigned node = 0; node < ORIGIN_NODES; node++) vectors_release(t->checks[node].report);
+    for (unsigned node = 0; node < ORIGIN_NODES; node++) {
+        vectors_release(t->checks[node].report);
+        vectors_release(t->checks[node].successor);
+    }
 }
 
 const struct cluster_protocol catch_up_protocol = {

@@ -7,7 +7,9 @@ nothing has counted twice, and nothing deleted is back. A node that has begun to
 By default it plays a short, fixed scenario. With WEFT_NETWORK_S, random faults overlap for so many seconds, and the
 data is checked about once a minute. In the second half of that time they also force compaction without absent members.
 
-    WEFT_NETWORK_S=600 WEFT_NETWORK_SEED=7 test/blackbox/cluster/network_test.py        make network"""
+    WEFT_NETWORK_S=600 WEFT_NETWORK_SEED=7 test/blackbox/cluster/network_test.py        make network
+
+With WEFT_NETWORK_SITES, such as `aabb`, the nodes are in those sites, and the wires never lose less than 1 %."""
 import collections
 import contextlib
 import os
@@ -27,6 +29,7 @@ import wires  # noqa: E402
 
 SECONDS = float(os.environ.get('WEFT_NETWORK_S', '0'))
 SEED = int(os.environ.get('WEFT_NETWORK_SEED', '1'))
+SITES = os.environ.get('WEFT_NETWORK_SITES', '')
 ARGS = ['--appendonly', 'yes', '--appendfsync', 'always', '--cluster-backlog-size', '1mb',
         '--cluster-start-wait-ms', 500]
 OUTAGE_MAX_S = 20   # of a suspension, and of a node's absence
@@ -87,7 +90,7 @@ class Faults:
     def heal(self):
         self.note('heal')
         self.network.heal()
-        self.network.delay_s, self.network.loss = 0.002, 0
+        self.network.delay_s, self.network.loss = (0.02, 0.01) if SITES else (0.002, 0)
 
     # -- the processes
 
@@ -245,7 +248,8 @@ def nothing_is_lost_and_nothing_counts_twice(t):
     network = wires.Wires if wires.enter() else Network
     print('    links: %s' % network.__module__, flush=True)
     ledger, rng, began = Ledger(), random.Random(SEED), time.monotonic()
-    with Cluster(t, 4 if SECONDS else 3, ARGS, network=network) as cluster:
+    with Cluster(t, len(SITES) or (4 if SECONDS else 3), ARGS, network=network,
+                 each=lambda node: ['--cluster-site', SITES[node - 1]] if SITES else []) as cluster:
         with Clients(cluster, ledger, SEED, pause_s=0.4) as clients:
             faults = Faults(cluster, clients, rng)
             with faults.explained():
