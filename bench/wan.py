@@ -20,7 +20,7 @@ from collections.abc import Iterator
 from typing import Any
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'test', 'support'))
-from cluster import Cluster  # noqa: E402
+from cluster import Cluster  # type: ignore[attr-defined]  # noqa: E402 (that of test/support)
 from harness import wait_until  # noqa: E402
 from placement import local_keys  # noqa: E402
 from relay import Network  # noqa: E402

@@ -51,7 +51,8 @@ KEYS = set('section title shown needs id type each unit value when prometheus da
 EACH = {'node': ('', ''), 'instance': ('role, redis_version, …', ''), 'master': ('master_host, master_port', ''),
         'shard': ('shard', 'shard'), 'database': ('db', 'redis_db'), 'command': ('cmd', 'command'),
         'timed': ('cmd', 'command'), 'percentile': ('cmd, quantile', 'command'), 'error': ('err', 'error'),
-        'peer': ('peer', 'peer'), 'site': ('site', 'site'), 'follower': ('slave_ip, slave_port, slave_state', 'slave_ip')}
+        'peer': ('peer', 'peer'), 'site': ('site', 'site'),
+        'follower': ('slave_ip, slave_port, slave_state', 'slave_ip')}
 SHORT = {'node': 's->node->', 'config': 's->config->', 'total': 's->report->total.', 'most': 's->report->most.',
          'replica': 's->replica.', 'memory': 's->memory.', 'saves': 's->saves.', 'archive': 's->archive.',
          'cluster': 's->node->cluster->', 'peers': 's->peers.', 'counts': 's->node->telemetry->counts.',

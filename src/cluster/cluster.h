@@ -217,7 +217,7 @@ struct cluster {
     _Atomic uint64_t sync_waiters;                  /* ... in WAITAOF */
     struct arrivals arrivals;
     _Atomic int64_t backlog_limit;     /* bytes */
-    _Atomic bool counts_other_sites; /* cluster-count-replicas */
+    _Atomic bool counts_other_sites;   /* cluster-count-replicas */
     _Atomic int64_t replica_max_lag_s; /* min-replicas-max-lag */
     _Atomic int64_t stop_timeout_s;    /* shutdown-timeout; 0 after SHUTDOWN NOW */
     _Atomic bool evicts;               /* this node's policy may evict keys */
@@ -241,9 +241,9 @@ struct cluster {
     _Alignas(64) _Atomic int64_t floor_ms; /* no command sees an earlier time */
     _Atomic int64_t zero_us;               /* the cluster's time minus the monotonic clock */
     _Atomic bool serves;
-    _Atomic unsigned rules;         /* member_table_rules() */
+    _Atomic unsigned rules; /* member_table_rules() */
     struct cluster_site sites[ORIGIN_NODES];
-    _Atomic uint64_t other_sites; /* the node IDs there */
+    _Atomic uint64_t other_sites;                           /* the node IDs there */
     _Atomic uint64_t unreplicated_us, unreplicated_changes; /* this node's writes that no other site has */
     _Atomic unsigned good_replicas; /* the members that count for min-replicas-to-write */
     _Atomic bool is_eager;          /* wake the thread when a frame has been applied */

@@ -29,8 +29,8 @@ struct replog;
 /* Has this link's line just come back, so that one to that origin will follow? */
 bool distances_expect_link(const struct cluster_link *link, const struct replog *log);
 bool distances_repairs_from_afar(const struct cluster_thread *t);
-/* May the repair begin its exchanges? `is_new`: the neighbours cannot know of it yet. Of two that begin at once,
- * the lower node ID goes on. */
+/* May the repair begin its exchanges? `is_new`: the neighbours cannot know of it yet. Of two that begin at
+ * once, the lower node ID goes on. */
 enum distance_turn { TURN_IS_OWN, TURN_IS_OPEN, TURN_IS_TAKEN };
 enum distance_turn distances_take_turn(const struct cluster_thread *t, bool is_new);
 /* The check of this peer's report has made no progress since then. From when does that ask for a repair? */

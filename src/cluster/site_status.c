@@ -1,4 +1,4 @@
-/* What operators see of each site: its lag, its traffic, and what its loss would cost. See struct cluster_site.
+/* What operators see of each site: its lag, its traffic, and what its loss would cost.
  *
  * Tests: test/blackbox/cluster/sites_test.py. */
 #include "cluster/internal.h"

@@ -21,7 +21,7 @@ static void tell_lack(struct cluster_link *link, const struct replog *log, int64
 {
     const struct cluster_thread *t = link->thread;
     const uint64_t round = log->report ? log->report->round : 0;
-    /* The membership takes a position that stands still for a stall. On a far link only the check can tell. */
+    /* To the membership, a position that stands still is a stall. On a far link only the check can tell. */
     const bool advances =
         lag_us && t->distances.far & node_id_bit(log->node) && !catch_up_is_stalled(t, link);
     if (!lag_us && distances_expect_link(link, log)) return;
@@ -290,8 +290,8 @@ static bool is_mid_frame(const struct cluster_thread *t, const struct vector_rep
     return false;
 }
 
-/* A far origin that has a link sends the frames that the report names, or else a gap. However long that takes,
- * a repair would only share the line with them. */
+/* A far origin that has a link sends the frames that the report names, or else a gap. However long that
+ * takes, a repair would only share the line with them. */
 static bool awaits_far_frames(const struct cluster_thread *t, const struct vector_report *report)
 {
     uint16_t alias;

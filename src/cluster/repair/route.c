@@ -1,8 +1,8 @@
 /* Routes (parcel.h) carry parcels in order and once, also across a reconnect, so that repairs go on.
  *
- * Both ends count the parcels, and the sender keeps them until they are acknowledged. A route that has lost its
- * link waits TRANSFER_PAUSE_US for the next one. If both ends then name the same route, each sends what the
- * other lacks. Otherwise their exchanges fail, and a new route begins.
+ * Both ends count the parcels, and the sender keeps them until they are acknowledged. A route that has lost
+ * its link waits TRANSFER_PAUSE_US for the next one. If both ends then name the same route, each sends what
+ * the other lacks. Otherwise their exchanges fail, and a new route begins.
  *
  *     LINK_PARCELS_RESUME     token u64 | received: the first word on a link
  *     LINK_PARCELS_RECEIVED   received

@@ -194,7 +194,7 @@ def the_operator_sees_what_the_loss_of_a_site_costs(t):
         wait_until(lambda: b'weft_site_reachable_nodes{site="u_s"} 0' in web.ask(cluster.nodes[1], '/metrics').body,
                    60, 'the metric')
         said = Admin(t, '-p', cluster.nodes[1].port).run('status')[1].decode()
-        true(re.search(r'Site eu: nodes 2, .* (\d{3,}\.\d KiB|1\.\d MiB) sent .*the majority for home keys', said), said)
+        true(re.search(r'Site eu: nodes 2, .* (\d{3,}\.\d KiB|1\.\d MiB) sent .*the majority for home', said), said)
         true(re.search(r'Site u"s: nodes 1, .* its last \d+ ms of writes, 256 partitions\.', said), said)
         cluster.heal()
         wait_until(lambda: not number(cluster, 3, 'unreplicated_ms'), 60, 'site eu has the writes')
