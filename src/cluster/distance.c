@@ -98,7 +98,7 @@ bool distances_expect_link(const struct cluster_link *link, const struct replog 
 bool distances_repairs_from_afar(const struct cluster_thread *t)
 {
     const struct repair_pass *pass = &t->repair;
-    return pass->route && !pass->is_anti_entropy && pass->turn != TURN_IS_TAKEN &&
+    return pass->link && !pass->is_anti_entropy && pass->turn != TURN_IS_TAKEN &&
            t->distances.far & node_id_bit(pass->route->node);
 }
 
@@ -139,10 +139,27 @@ int64_t distances_wait_until_us(const struct cluster_link *link, int64_t since_u
     return since_us + (distances->relays[node] ? RELAY_PATIENCE_US : 0);
 }
 
+/* A neighbour that has lost a link which this node has kept will not finish its repair soon. */
+static void watch_repairer(struct cluster_thread *t)
+{
+    struct distances *distances = &t->distances;
+    const uint64_t repairing = find_repairing_neighbours(t);
+    if (repairing) {
+        distances->repairer = (unsigned)__builtin_ctzll(repairing);
+        distances->handover_ends_us = t->now_us + HANDOVER_US;
+    }
+    for (const struct cluster_link *link = t->links; link && !repairing; link = link->next) {
+        if (link->state != LINK_OPEN || link->log->node != distances->repairer) continue;
+        for (uint64_t lost = distances->far & t->status->linked & ~link->peer_linked; lost; lost &= lost - 1)
+            if (!may_be_redialling(t, (unsigned)__builtin_ctzll(lost))) distances->handover_ends_us = 0;
+    }
+}
+
 static void tick(struct cluster_thread *t)
 {
     struct distances *distances = &t->distances;
-    *distances = (struct distances){.handover_ends_us = distances->handover_ends_us};
+    *distances =
+        (struct distances){.repairer = distances->repairer, .handover_ends_us = distances->handover_ends_us};
     for (uint64_t nodes = t->status->nodes & ~node_id_bit(t->shared->node); nodes; nodes &= nodes - 1) {
         const unsigned node = (unsigned)__builtin_ctzll(nodes);
         distances->of[node] = (uint8_t)measure(t, node);
@@ -152,7 +169,7 @@ static void tick(struct cluster_thread *t)
         const unsigned node = (unsigned)__builtin_ctzll(nodes);
         distances->relays[node] = (uint8_t)choose_relay(t, node);
     }
-    if (find_repairing_neighbours(t)) distances->handover_ends_us = t->now_us + HANDOVER_US;
+    watch_repairer(t);
 }
 
 const struct cluster_protocol distance_protocol = {.tick = tick};

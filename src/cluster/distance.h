@@ -19,7 +19,8 @@ struct distances {
     uint64_t far;                 /* in other sites */
     uint8_t of[ORIGIN_NODES];     /* lower is nearer */
     uint8_t relays[ORIGIN_NODES]; /* the node through which this one should follow it; 0: none */
-    int64_t handover_ends_us;     /* a neighbour has repaired from afar, so until then this node does not */
+    unsigned repairer;            /* the last neighbour that has repaired from afar */
+    int64_t handover_ends_us;     /* until then this node leaves that to it */
 };
 
 struct cluster_link;

@@ -25,14 +25,26 @@ static uint64_t find_reachable(const struct cluster_thread *t, uint64_t nodes)
     return reachable;
 }
 
-/* That of its slowest node. One that is lost does not count while others are in reach, as they replace it. */
-static struct lag measure_lag(const struct cluster_thread *t, uint64_t nodes)
+static struct lag find_least_lag(const struct cluster_thread *t, uint64_t nodes)
 {
-    const uint64_t reachable = find_reachable(t, nodes);
-    struct lag most = {0};
-    for (nodes = (reachable ? reachable : nodes) & ~node_id_bit(t->shared->node); nodes; nodes &= nodes - 1) {
+    struct lag least = {nodes ? UINT64_MAX : 0, 0};
+    for (; nodes; nodes &= nodes - 1) {
         const struct cluster_member *member = &t->shared->nodes[__builtin_ctzll(nodes)];
         const struct lag lag = {atomic_load(&member->behind_us), atomic_load(&member->behind_changes)};
+        if (lag.us < least.us) least = lag;
+    }
+    return least;
+}
+
+/* Of this node's writes that none of `nodes` has: the worst, over all partitions, of their best holder. */
+static struct lag measure_lag(const struct cluster_thread *t, uint64_t nodes)
+{
+    const struct placement_map *map = t->spread.map;
+    struct lag most = {0};
+    nodes &= ~map->witnesses;
+    for (unsigned p = 0; p < (map->is_partial ? PARTITION_COUNT : 1); p++) {
+        const uint64_t holders = nodes & map->partitions[p].assigned;
+        const struct lag lag = find_least_lag(t, holders ? holders : nodes);
         if (lag.us >= most.us) most = lag;
     }
     return most;
@@ -74,7 +86,6 @@ static void tick(struct cluster_thread *t)
     const struct member_table *table = &t->status->table;
     const uint64_t self = node_id_bit(t->shared->node);
     uint64_t done = 0, other_sites = 0;
-    struct lag unreplicated = {UINT64_MAX, 0};
     for (unsigned node = 1; node < ORIGIN_NODES; node++) {
         struct cluster_site *site = &t->shared->sites[node];
         if (!(t->status->nodes & ~done & node_id_bit(node)) || !table->entries[node].site[0]) {
@@ -91,12 +102,11 @@ static void tick(struct cluster_thread *t)
         atomic_store(&site->reachable, (uint32_t)__builtin_popcountll(find_reachable(t, nodes)));
         atomic_store(&site->nodes, (uint32_t)__builtin_popcountll(nodes));
         done |= nodes;
-        if (nodes & self || !table->entries[t->shared->node].site[0]) continue;
-        other_sites |= nodes;
-        if (nodes & ~t->spread.map->witnesses && lag.us < unreplicated.us) unreplicated = lag;
+        if (!(nodes & self) && table->entries[t->shared->node].site[0]) other_sites |= nodes;
     }
+    const struct lag unreplicated = other_sites ? measure_lag(t, other_sites) : (struct lag){0};
     atomic_store(&t->shared->other_sites, other_sites);
-    atomic_store(&t->shared->unreplicated_us, unreplicated.us == UINT64_MAX ? 0 : unreplicated.us);
+    atomic_store(&t->shared->unreplicated_us, unreplicated.us);
     atomic_store(&t->shared->unreplicated_changes, unreplicated.changes);
     if (!other_sites && atomic_load(&t->shared->counts_other_sites) && t->status->state == MEMBERSHIP_SERVING)
         cluster_complain(

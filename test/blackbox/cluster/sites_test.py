@@ -201,6 +201,19 @@ def the_operator_sees_what_the_loss_of_a_site_costs(t):
 
 
 @suite.test
+def a_lost_node_makes_writes_unreplicated_only_if_its_site_has_no_other_copy(t):
+    for factor, copies in ('all', 3), (1, 2):
+        args = [*QUICK, '--cluster-replication-factor', factor]
+        with Cluster(t, 3, args, each=named('--cluster-site', 'abb')) as cluster:
+            cluster.settle(copies=copies)
+            cluster.lose(3)
+            write_noise(cluster, 1, 'key', 100, 10)
+            wait_until(lambda: int(cluster.peer(1, 3)['lag_ms']) > 1000 and cluster.peer(1, 2)['lag_ms'] == '0', 60,
+                       'only node 3 lags')
+            wait_until(lambda: (number(cluster, 1, 'unreplicated_ms') > 0) == (factor == 1), 60, 'the figure')
+
+
+@suite.test
 def a_healed_site_goes_on_serving_by_itself(t):
     args = [*QUICK, '--cluster-replication-factor', 1]
     with Cluster(t, 4, args, each=named('--cluster-site', 'aabb')) as cluster:

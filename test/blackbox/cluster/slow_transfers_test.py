@@ -6,10 +6,10 @@ import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import QUICK, Cluster, number  # noqa: E402
-from harness import Suite, equal, true, wait_until  # noqa: E402
+from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 from homes import homed, others, wait_home  # noqa: E402
 from placement import local_keys  # noqa: E402
-from sites import split, write_noise  # noqa: E402
+from sites import named, split, write_noise  # noqa: E402
 
 suite = Suite('slow transfers')
 SMALL_BACKLOG = '--cluster-backlog-size', '1mb'
@@ -84,6 +84,27 @@ def a_repair_whose_source_has_restarted_begins_anew(t):
         cluster.nodes[1].restart()
         cluster.network.rates = {}
         equal(len(cluster.wait_equal()), 1000)
+
+
+@suite.test
+def a_neighbour_takes_over_the_repair_of_a_node_that_loses_its_link(t):
+    with Cluster(t, 3, [*QUICK, *SMALL_BACKLOG], each=named('--cluster-site', 'abb')) as cluster:
+        split(cluster, (1,), (2, 3))
+        write_noise(cluster, 1, 'key', 1000, LOAD // 1000)
+        cluster.network.rates = {(1, 2): 500000, (1, 3): 500000}
+        cluster.network.heal()
+        first, = wait_for(lambda: [node for node in (2, 3) if cluster.network.bytes[1, node] > LOAD / 3], bool,
+                          'the node that repairs')
+        # Its repair never times out, because the link is back for a moment again and again.
+        while local_keys(cluster, 5 - first) < 1000:
+            true(cluster.network.bytes[1, first] < LOAD * 2 / 3, 'the neighbour does not wait for it')
+            cluster.network.rates = {(1, first): 100000}
+            split(cluster, (1,), (first,))
+            time.sleep(1.5)
+            cluster.network.heal()
+            time.sleep(0.5)
+        cluster.network.rates = {}
+        cluster.wait_equal()
 
 
 @suite.test
