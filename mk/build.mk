@@ -78,6 +78,7 @@ HEAP := malloc calloc realloc free
 $(OUT)/weft-sim: LDLIBS += $(HEAP:%=-Wl,--wrap=%)
 # It also observes evictions in a cluster (sim/oracle/evictions.c).
 $(OUT)/weft-sim: LDLIBS += -Wl,--wrap=durable_log_eviction,--wrap=durable_log_failure,--wrap=evicted_settle
+$(OUT)/weft-sim: LDLIBS += -Wl,--wrap=crdt_repair_end
 $(OUT)/weft-sim: $(OUT)/sim/main.o $(SIMOBJ) $(LIB)
 	$(call LINK)
 $(OUT)/sim/trace/html.o: build/gen/trace_page.html

@@ -36,3 +36,16 @@ OBSERVE(durable_log_failure)
     }
 
 OBSERVE_MERGE(evicted_settle)
+
+/* A repair also takes over what its source has evicted of changes that are new here. No key is opened for that. */
+__typeof__(crdt_repair_end) __real_crdt_repair_end, __wrap_crdt_repair_end;
+void __wrap_crdt_repair_end(struct crdt *crdt)
+{
+    struct process *process = crdt->node->context;
+    struct heap *heap = heap_use(NULL);
+    if (process && process->up && process->run->plan.settings.eviction &&
+        !bitmap_is_empty(&crdt->their_missing.dbs))
+        ledger_note_repair(process, crdt->partition->id);
+    heap_use(heap);
+    __real_crdt_repair_end(crdt);
+}

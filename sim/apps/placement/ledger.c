@@ -160,6 +160,22 @@ void ledger_evicted(struct process *m, unsigned partition, int db, struct slice 
     }
 }
 
+/* Evicted writes that the node has not seen yet may never reach it. */
+void ledger_note_repair(struct process *m, unsigned partition)
+{
+    for (int tag = 0; tag < m->run->plan.settings.ledger; tag++) {
+        if (tag_at(m->run, tag)->partition != partition) continue;
+        struct seen seen;
+        size_t count;
+        const struct ledger_entry *entries = entries_of(m->run, tag, &count);
+        copies_read(m, tag, &seen);
+        for (size_t i = 0; i < count; i++) {
+            struct ledger_write *write = ledger_write(m->run, entries[i].write);
+            if (write->evictors && write->time > seen.times[write->start]) write->evictors |= process_bit(m);
+        }
+    }
+}
+
 /* The node's next write to the key adds all that it holds anew, which undoes the removals that it has not seen. */
 void ledger_note_incomplete_key(struct process *m, struct slice key)
 {

@@ -164,6 +164,7 @@ struct ledger_write *ledger_write(const struct run *run, uint32_t id);
 bool ledger_is_newer(const struct run *run, uint32_t id, uint32_t other); /* by last-write-wins */
 bool ledger_is_exempt(struct process *holder, int tag, enum ledger_key key);
 void ledger_note_incomplete_key(struct process *m, struct slice key);
+void ledger_note_repair(struct process *m, unsigned partition); /* just before its end */
 void ledger_evicted(struct process *m, unsigned partition, int db, struct slice key);
 void ledger_executed(struct process *m, const struct executed *executed);
 void ledger_look_at_hot_key(struct run *run);
