@@ -138,7 +138,13 @@ static bool add_item(struct command_context *ctx, struct entry *entry, struct sl
     const struct value *filter = &entry->value;
     struct bloom_hash hash;
     const bool is_new = !bloom_has(filter, item, &hash);
-    if (is_new && bloom_layer_is_full(bloom_last_layer(filter)) && !scale(ctx, entry)) return false;
+    const bool is_full = is_new && bloom_layer_is_full(bloom_last_layer(filter));
+    /* RedisBloom also passes on the commands that it has refused for a full filter. */
+    if (is_full && ctx->obeys && bloom_last_layer(filter)->shape.options & BLOOM_NONSCALING) {
+        reply_bool(ctx->reply, false);
+        return true;
+    }
+    if (is_full && !scale(ctx, entry)) return false;
     const struct bloom_record head = {
         {bloom_last_layer(filter)->items + 1}, bloom_layer_count(filter) - 1, BLOOM_PLAIN};
     if (is_new && !bloom_mutate_add(bloom_target_of(entry), head, item, hash)) {

@@ -118,7 +118,8 @@ static int carry_out(struct entry *from, struct entry *to, bool keeps)
         like = (struct store_likeness){{SLICE("MOVE"), a, db}, .argc = 3};
     like.db = from->key.db;
     const bool is_move_replace = !keeps && from->key.db != to->key.db && to->item; /* which Redis lacks */
-    env->like = env->peers || is_move_replace ? NULL : &like;
+    const bool copies_filter = keeps && item_type(from->item) == ITEM_BLOOM; /* which RedisBloom refuses */
+    env->like = env->peers || is_move_replace || copies_filter ? NULL : &like;
     int result = keeps ? mutate_key_copy(from, to) : mutate_key_rename(from, to);
     env->like = NULL;
     return result;
