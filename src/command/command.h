@@ -73,6 +73,7 @@ struct command_context {
     bool in_multi; /* inside EXEC, or a script */
     bool in_script;
     bool obeys; /* it has run elsewhere, and has to do the same here: a master's, an append-only file's */
+    bool obeys_valkey; /* ... and that was Valkey, where some commands of modules mean other things */
     const struct command *command; /* of a container: the subcommand's row */
     struct reply *reply;           /* reply->resp is the client's protocol version */
     struct store_env *env;

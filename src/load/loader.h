@@ -87,6 +87,7 @@ struct loader_facts {
     uint64_t keys;
     uint64_t memory_bytes[KEYSPACE_PARTITIONS_MAX]; /* by index (store/keyspace.h) */
     int64_t stream_db;
+    bool is_of_valkey;
 };
 
 /* A point in the WAL and the home log. */

@@ -64,6 +64,7 @@ static enum loader_pace conclude(struct loader *loader)
         return loader_fail(loader, "the file goes on after the end of its RDB data. If it is an AOF, convert "
                                    "it with --import and --export");
     loader->facts.stream_db = facts.db;
+    loader->facts.is_of_valkey = facts.is_of_valkey;
     const char *why = loader->target->check_room(loader);
     return why ? loader_fail(loader, "%s", why) : LOADER_DONE;
 }

@@ -196,7 +196,8 @@ struct node_loading {
     struct bitmap256 skipped; /* partitions whose keys in an RDB file are left out */
     struct load_plan *then;   /* what shard 0 alone goes on with */
     uint64_t rest_at; /* where the snapshot ended in its file, if more follows there; UINT64_MAX: none does */
-    uint16_t shards;  /* that load */
+    bool is_of_valkey; /* that snapshot, and so the commands after it */
+    uint16_t shards;   /* that load */
     _Atomic uint16_t shards_left;
     _Atomic bool failed;
     _Atomic bool has_dots;       /* the files were a cluster member's; valid once loading has ended */

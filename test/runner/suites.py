@@ -119,6 +119,7 @@ QUICK = [
     # migration
     busy('compare', 3, 'test/blackbox/migration/compare_test.py --server {server} --shards 1'),
     waiting('json-exchange', 25, 'test/blackbox/migration/json_exchange_test.py --server {server} --shards 2'),
+    busy('module-streams', 3, 'test/blackbox/migration/module_streams_test.py --server {server} --shards 2'),
     busy('import', 2, 'test/blackbox/migration/import_test.py --server {server} --shards 3'),
     busy('templates', 1, 'test/blackbox/migration/templates_test.py --server {server} --shards 3'),
     busy('keydb', 1, 'test/blackbox/migration/keydb_test.py --server {server} --shards 3'),

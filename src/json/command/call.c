@@ -21,7 +21,8 @@ void json_call_begin(struct json_call *call, struct command_context *ctx, int ar
     call->ctx = ctx;
     call->reply_start = reply_len(ctx->reply);
     call->input_bytes = json_request_bytes(call);
-    if (argc_max && ctx->argc > argc_max) json_fail_arity(call);
+    /* RedisJSON ignores surplus arguments, and passes them to its replicas. */
+    if (argc_max && ctx->argc > argc_max && !ctx->obeys) json_fail_arity(call);
 }
 
 void json_call_end(struct json_call *call)
@@ -130,7 +131,9 @@ bool json_arg_path(struct json_call *call, int at)
     if (call->has_path) json_path_free(&call->path);
     call->has_path = true;
     const struct slice text = at < call->ctx->argc ? call->ctx->argv[at] : SLICE(".");
-    return json_path_compile(&call->path, text) || fail_path(call);
+    return (json_path_compile(&call->path, text) &&
+            (!call->ctx->obeys_valkey || json_path_adapt_to_valkey(&call->path, text))) ||
+           fail_path(call);
 }
 
 bool json_arg_value(struct json_call *call, int at, struct json_parsed *value)

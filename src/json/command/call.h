@@ -23,6 +23,7 @@
 
 #define JSON_NO_KEY           "ERR could not perform this operation on a key that doesn't exist"
 #define JSON_NO_PATH          "ERR Path does not exist"
+#define JSON_UNKNOWN_EFFECT   "ERR weft cannot tell what this command has done on its source"
 #define JSON_TOO_DEEP         "ERR recursion limit exceeded"
 #define JSON_EXPECTED(a_kind) "WRONGTYPE wrong type of path value - expected " a_kind
 
@@ -139,5 +140,7 @@ enum json_set_mode { JSON_ALWAYS, JSON_IF_ABSENT, JSON_IF_PRESENT, JSON_AS_PATCH
 /* Plans to write the value at the path. False: the mode forbids it, or the path's parent is no object. */
 bool json_plan_set(struct json_call *call, bool has_root, const struct json_parsed *value,
                    enum json_set_mode mode);
+/* After a value was set at the path: in valkey-json a new root ends the TTL. Nodes are invalid afterwards. */
+void json_note_new_root(struct json_call *call);
 
 #endif

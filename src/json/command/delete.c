@@ -1,8 +1,8 @@
 /* JSON.DEL, JSON.FORGET and JSON.CLEAR. Tests: test/blackbox/commands/json_test.py. */
 #include "json/command/call.h"
 
-/* As in Redis 8, a document goes with its last member or element. But where other nodes write too, that would
- * discard what they are adding. */
+/* As in Redis 8, a document goes with its last member or element. Not so in valkey-json, nor where other
+ * nodes write too: that would discard what they are adding. */
 static bool removes_key(const struct json_call *call)
 {
     uint32_t removed = 0;
@@ -11,7 +11,8 @@ static bool removes_key(const struct json_call *call)
         if (depth == 0) return true;
         removed += depth == 1;
     }
-    return removed && !partition_peers(call->entry.partition) && removed == json_node_count(call->root.node);
+    return removed && !call->ctx->obeys_valkey && !partition_peers(call->entry.partition) &&
+           removed == json_node_count(call->root.node);
 }
 
 static size_t delete_matches(struct json_call *call)
@@ -22,6 +23,8 @@ static size_t delete_matches(struct json_call *call)
     }
     json_find(call);
     JSON_EACH_MATCH(match, call) {
+        /* Only in valkey-json can a filter match the root, which then stays. */
+        if (!match->location.depth && !call->path.is_root) continue;
         json_plan(call, (struct json_planned){.edit = {JSON_REMOVE, match->location, .count = 1}});
     }
     const size_t count = json_plan_settle(call);
@@ -42,17 +45,33 @@ void cmd_json_del(struct command_context *ctx)
     json_call_end(&call);
 }
 
+/* Its text is empty if the value stays. */
+static struct slice find_cleared(struct json_call *call, struct json_node scalar)
+{
+    const bool is_valkey = call->ctx->obeys_valkey;
+    const enum json_kind kind = json_node_kind(scalar);
+    if (kind == JSON_NUMBER) {
+        const struct json_number number = json_number_read(json_text_of(call, scalar));
+        return number.real == 0 ? SLICE("") : is_valkey && !number.is_integer ? SLICE("0.0") : SLICE("0");
+    }
+    if (!is_valkey || kind == JSON_NULL) return SLICE("");
+    return kind == JSON_STRING ? SLICE("\"\"") : SLICE("false");
+}
+
 void cmd_json_clear(struct command_context *ctx)
 {
     struct json_call call;
     json_call_begin(&call, ctx, 3);
     json_find_targets(&call, 2);
     JSON_EACH_MATCH(match, &call) {
-        const enum json_kind kind = json_node_kind(match->node);
-        if (json_kind_is_container(kind) && json_charge(&call, match->node.text.len))
-            json_plan_removal(&call, match->location, 0, json_node_count(match->node));
-        else if (kind == JSON_NUMBER && json_number_read(json_text_of(&call, match->node)).real != 0)
-            json_plan(&call, (struct json_planned){.edit = {JSON_SET, match->location, .text = SLICE("0")}});
+        if (json_kind_is_container(json_node_kind(match->node))) {
+            if (json_charge(&call, match->node.text.len))
+                json_plan_removal(&call, match->location, 0, json_node_count(match->node));
+            continue;
+        }
+        const struct slice text = find_cleared(&call, match->node);
+        if (text.len)
+            json_plan(&call, (struct json_planned){.edit = {JSON_SET, match->location, .text = text}});
     }
     reply_integer(ctx->reply, (int64_t)json_plan_settle(&call));
     json_call_end(&call);

@@ -1,6 +1,8 @@
 /* JSON.MSET acts like a JSON.SET for each triple in turn, but an error in any of them changes nothing. So if
  * a triple may depend on an earlier one for its key, that key's edits are planned on a draft of its text.
- * Tests: test/blackbox/commands/json_test.py. */
+ *
+ * RedisJSON instead looks up all paths before its first change, so its commands are replayed that way.
+ * Tests: test/blackbox/commands/json_test.py, test/blackbox/migration/module_streams_test.py. */
 #include "json/command/mset.h"
 
 #include <stdio.h>
@@ -11,6 +13,8 @@
 struct triple {
     struct slice key;
     int at, first_at; /* in argv: its key, and that key's first mention */
+    enum json_set_mode mode;
+    bool is_skipped;
 };
 
 static int by_key(const void *left, const void *right)
@@ -27,7 +31,8 @@ static int by_first_mention(const void *left, const void *right)
 
 static void group_by_key(const struct slice *argv, struct triple *triples, size_t count)
 {
-    for (int i = 0, at = 1; i < (int)count; i++, at += 3) triples[i] = (struct triple){argv[at], at, at};
+    for (int i = 0, at = 1; i < (int)count; i++, at += 3)
+        triples[i] = (struct triple){.key = argv[at], .at = at, .first_at = at};
     qsort(triples, count, sizeof *triples, by_key);
     for (size_t i = 1; i < count; i++)
         if (slice_equal(triples[i].key, triples[i - 1].key)) triples[i].first_at = triples[i - 1].first_at;
@@ -37,8 +42,9 @@ static void group_by_key(const struct slice *argv, struct triple *triples, size_
 static bool plan_triple(struct json_call *call, const struct triple *triple, bool has_root)
 {
     struct json_parsed value;
-    return json_arg_path(call, triple->at + 1) && json_arg_value(call, triple->at + 2, &value) &&
-           json_plan_set(call, has_root, &value, JSON_ALWAYS);
+    return !triple->is_skipped && json_arg_path(call, triple->at + 1) &&
+           json_arg_value(call, triple->at + 2, &value) &&
+           json_plan_set(call, has_root, &value, triple->mode);
 }
 
 /* False, with nothing planned, unless each triple names one place and none of these contains another. */
@@ -47,6 +53,7 @@ static bool plan_independent(struct json_call *call, const struct triple *triple
     const size_t before = call->settled;
     size_t done = 0;
     while (done < count && plan_triple(call, &triples[done], true) && call->path.is_static) done++;
+    if (json_plan_count(call) - before != done) done = 0;
     if (done == count && json_plan_settle(call) == count) return true;
     json_plan_discard(call, before);
     if (!call->edits.failed) call->error = NULL; /* a real one comes again with the draft */
@@ -98,10 +105,39 @@ static bool plan_on_draft(struct json_call *call, const struct triple *triples, 
     return is_complete;
 }
 
+/* True: all is planned, since no place contains another. Otherwise each triple gets the mode by which it
+ * finds the same place on the draft as in the present document. */
+static bool plan_as_redis(struct json_call *call, struct triple *triples, size_t count)
+{
+    const size_t before = call->settled;
+    bool are_static = true;
+    for (struct triple *triple = triples; triple < triples + count && !call->error; triple++) {
+        const uint32_t planned = json_plan_count(call);
+        triple->is_skipped = !plan_triple(call, triple, true);
+        are_static &= call->path.is_static;
+        if (json_plan_count(call) > planned && !call->path.is_root)
+            triple->mode =
+                json_plan_at(call, planned)->edit.verb == JSON_INSERT ? JSON_IF_ABSENT : JSON_IF_PRESENT;
+    }
+    const size_t edits = json_plan_count(call) - before;
+    if (json_plan_settle(call) == edits) return true;
+    json_plan_discard(call, before);
+    if (!are_static) json_fail(call, JSON_UNKNOWN_EFFECT);
+    return false;
+}
+
+static void note_new_roots(struct json_call *call, const struct triple *triples, size_t count)
+{
+    for (size_t i = 0; call->ctx->obeys_valkey && i < count && json_arg_path(call, triples[i].at + 1); i++)
+        json_note_new_root(call);
+}
+
 /* False: a path leads nowhere. */
-static bool plan_key(struct json_call *call, const struct triple *triples, size_t count)
+static bool plan_key(struct json_call *call, struct triple *triples, size_t count)
 {
     if (!json_open(call, triples->at)) return false;
+    if (count > 1 && call->entry.item && call->ctx->obeys && !call->ctx->obeys_valkey)
+        return plan_as_redis(call, triples, count) || plan_on_draft(call, triples, count);
     if (count > 1)
         return (call->entry.item && plan_independent(call, triples, count)) ||
                plan_on_draft(call, triples, count);
@@ -120,6 +156,7 @@ void cmd_json_mset(struct command_context *ctx)
     for (size_t first = 0, end = 0; triples && first < count; first = end) {
         while (end < count && triples[end].first_at == triples[first].at) end++;
         is_complete &= plan_key(&call, triples + first, end - first);
+        note_new_roots(&call, triples + first, end - first);
     }
     if (is_complete)
         reply_ok(ctx->reply);

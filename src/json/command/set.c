@@ -71,17 +71,54 @@ static void plan_patch(struct json_call *call, struct json_match target, struct 
 
 /* ---- writing at a path ---- */
 
+static bool plan_new_members(struct json_call *call, const struct json_parsed *value)
+{
+    if (!json_find_missing(call)) return false;
+    const struct slice name = json_keep(call, call->path.last_name.ptr, call->path.last_name.len);
+    JSON_EACH_MATCH(object, call) {
+        const struct json_location at =
+            json_child_location(call, object->location, json_node_count(object->node));
+        plan_write(call, (struct json_edit){JSON_INSERT, at, value->text, .name = name},
+                   at.depth + value->depth);
+    }
+    return call->match_count;
+}
+
 static bool plan_new_member(struct json_call *call, const struct json_parsed *value)
 {
     if (!call->path.is_static) return json_fail(call, "ERR wrong static path");
     if (!call->path.last_name.len) return json_fail(call, "ERR array index out of range");
-    if (!json_find_missing(call) || !call->match_count) return false;
-    const struct json_match *object = call->matches;
-    const struct json_location at =
-        json_child_location(call, object->location, json_node_count(object->node));
-    const struct slice name = json_keep(call, call->path.last_name.ptr, call->path.last_name.len);
-    plan_write(call, (struct json_edit){JSON_INSERT, at, value->text, .name = name}, at.depth + value->depth);
-    return true;
+    return plan_new_members(call, value);
+}
+
+static bool is_inside(struct json_location inner, struct json_location outer)
+{
+    return inner.depth > outer.depth && !memcmp(inner.indexes, outer.indexes, outer.depth * sizeof(uint32_t));
+}
+
+/* valkey-json replaces all matches and adds the member wherever it is missing. It passes on only the commands
+ * whose NX or XX held. */
+static bool plan_as_valkey(struct json_call *call, const struct json_parsed *value)
+{
+    uint32_t least_depth = UINT32_MAX;
+    if (!json_find(call)) return false;
+    JSON_EACH_MATCH(match, call) {
+        /* It would go on inside the new value of an outer match. */
+        for (const struct json_match *outer = call->matches;
+             value->depth && match->location.depth > least_depth && outer < match; outer++)
+            if (is_inside(match->location, outer->location)) return json_fail(call, JSON_UNKNOWN_EFFECT);
+        if (match->location.depth < least_depth) least_depth = match->location.depth;
+        plan_write(call, (struct json_edit){JSON_SET, match->location, .text = value->text},
+                   match->location.depth + value->depth);
+    }
+    const struct slice name = call->path.last_name;
+    /* It reads the name of a new member as a JSON pointer. And beside exactly one match, some versions give
+     * new members the old value of that. */
+    const bool has_one_match = call->match_count == 1;
+    if (plan_new_members(call, value) &&
+        (has_one_match || memchr(name.ptr, '/', name.len) || memchr(name.ptr, '~', name.len)))
+        json_fail(call, JSON_UNKNOWN_EFFECT);
+    return !call->error;
 }
 
 bool json_plan_set(struct json_call *call, bool has_root, const struct json_parsed *value,
@@ -93,6 +130,7 @@ bool json_plan_set(struct json_call *call, bool has_root, const struct json_pars
         plan_write(call, (struct json_edit){JSON_SET, .text = value->text}, value->depth);
         return true;
     }
+    if (call->ctx->obeys_valkey && mode != JSON_AS_PATCH) return plan_as_valkey(call, value);
     if (!json_find(call)) return false;
     if (!call->match_count) return mode != JSON_IF_PRESENT && plan_new_member(call, value);
     if (mode == JSON_IF_ABSENT) return false;
@@ -104,6 +142,14 @@ bool json_plan_set(struct json_call *call, bool has_root, const struct json_pars
             plan_write(call, (struct json_edit){JSON_SET, match->location, .text = value->text}, reach);
     }
     return true;
+}
+
+void json_note_new_root(struct json_call *call)
+{
+    if (!call->ctx->obeys_valkey || call->error || !call->path.is_root || !call->entry.item) return;
+    if (item_deadline(call->entry.item) != ITEM_NO_DEADLINE &&
+        mutate_key_expire(&call->entry, ITEM_NO_DEADLINE) != VALUE_OK)
+        json_fail_memory(call);
 }
 
 static void write_value(struct json_call *call, const struct json_parsed *value, enum json_set_mode mode)
@@ -123,6 +169,7 @@ static void write_value(struct json_call *call, const struct json_parsed *value,
         reply_null(call->ctx->reply);
         return;
     }
+    if (mode != JSON_AS_PATCH) json_note_new_root(call);
     reply_ok(call->ctx->reply);
 }
 

@@ -51,9 +51,30 @@ static bool power_overflows(__int128 base, __int128 exponent, __int128 *result)
     return false;
 }
 
+static bool fits_int64(__int128 integer)
+{
+    return integer >= INT64_MIN && integer <= INT64_MAX;
+}
+
+/* valkey-json multiplies as doubles, and adds so beyond 64 bits. A whole result is written like an
+ * integer. */
+static struct json_number calculate_as_valkey(struct json_call *call, struct json_number a, char sign,
+                                              struct json_number b)
+{
+    const __int128 sum = a.integer + b.integer;
+    if (sign == '+' && a.is_integer && b.is_integer && fits_int64(a.integer) && fits_int64(b.integer) &&
+        fits_int64(sum))
+        return (struct json_number){sum, (double)(int64_t)sum, true};
+    const double real = sign == '+' ? a.real + b.real : a.real * b.real;
+    if (!isfinite(real) || sign == '^') json_fail(call, JSON_UNKNOWN_EFFECT);
+    const bool is_whole = !call->error && real == trunc(real) && fabs(real) < (sign == '+' ? 0x1p53 : 0x1p63);
+    return call->error ? a : (struct json_number){is_whole ? (int64_t)real : 0, real, is_whole};
+}
+
 static struct json_number calculate(struct json_call *call, struct json_number a, char sign,
                                     struct json_number b)
 {
+    if (call->ctx->obeys_valkey) return calculate_as_valkey(call, a, sign, b);
     if (!a.is_integer || !b.is_integer || (sign == '^' && b.integer < 0)) {
         const double real = sign == '+'   ? a.real + b.real
                             : sign == '*' ? a.real * b.real
@@ -181,9 +202,9 @@ void cmd_json_strappend(struct command_context *ctx)
     struct json_call call;
     struct json_parsed value;
     json_call_begin(&call, ctx, 4);
-    if (json_arg_value(&call, ctx->argc - 1, &value) && json_text_kind(value.text) != JSON_STRING)
+    if (json_arg_value(&call, ctx->argc > 3 ? 3 : 2, &value) && json_text_kind(value.text) != JSON_STRING)
         json_fail(&call, JSON_EXPECTED("string"));
-    if (json_find_targets(&call, ctx->argc == 4 ? 2 : ctx->argc))
+    if (json_find_targets(&call, ctx->argc > 3 ? 2 : ctx->argc))
         update(&call, JSON_STRING, append_string, &value.text);
     json_call_end(&call);
 }
@@ -201,7 +222,8 @@ static void insert(struct json_call *call, const struct json_match *match, const
 {
     const struct insertion *values = arguments;
     const int64_t count = json_node_count(match->node);
-    const int64_t index = values->appends ? count : values->index < 0 ? count + values->index : values->index;
+    int64_t index = values->appends ? count : values->index < 0 ? count + values->index : values->index;
+    if (call->ctx->obeys_valkey && !count && index < 0) index = 0;
     if (index < 0 || index > count) json_fail(call, "ERR index out of bounds");
     const struct json_location location = json_child_location(call, match->location, (uint32_t)index);
     for (uint32_t i = 0; i < values->count; i++)
@@ -255,7 +277,11 @@ void cmd_json_arrpop(struct command_context *ctx)
     struct json_call call;
     int64_t index = -1;
     json_call_begin(&call, ctx, 4);
-    if (json_arg_int(&call, 3, &index) && json_find_targets(&call, 2)) update(&call, JSON_ARRAY, pop, &index);
+    /* RedisJSON takes a malformed index for the default. */
+    const bool skips_index =
+        ctx->obeys && ctx->argc > 3 && !number_parse_i64(ctx->argv[3].ptr, ctx->argv[3].len, &(int64_t){0});
+    if ((skips_index || json_arg_int(&call, 3, &index)) && json_find_targets(&call, 2))
+        update(&call, JSON_ARRAY, pop, &index);
     json_call_end(&call);
 }
 
@@ -264,6 +290,8 @@ static void trim(struct json_call *call, const struct json_match *match, const v
     const int64_t *range = arguments;
     const uint32_t count = json_node_count(match->node);
     uint32_t start = json_nearest_index(range[0], count), end = json_nearest_index(range[1], count) + 1;
+    if (call->ctx->obeys_valkey && range[0] < 0) start = 0; /* there no index counts from the end */
+    if (call->ctx->obeys_valkey && range[1] < 0) end = 0;
     if (!count || range[0] >= count || start >= end) start = end = 0;
     json_plan_removal(call, match->location, 0, start);
     json_plan_removal(call, match->location, end, count - end);

@@ -34,8 +34,7 @@ static bool is_kind(struct json_node node, enum json_kind kind)
 
 #define ORDER_OF(a, b) ((a) < (b) ? ORDER_LESS : (a) > (b) ? ORDER_MORE : ORDER_SAME)
 
-/* 0: they have no order. */
-static unsigned compare(struct path_run *run, struct json_node a, struct json_node b)
+unsigned path_compare(struct path_run *run, struct json_node a, struct json_node b)
 {
     const enum json_kind kind = json_node_kind(a);
     if (kind != json_node_kind(b) || json_kind_is_container(kind)) return 0;
@@ -56,7 +55,7 @@ static bool are_equal(struct path_run *run, struct json_node a, struct json_node
 {
     const enum json_kind kind = json_node_kind(a);
     if (kind != json_node_kind(b)) return false;
-    if (kind == JSON_NUMBER) return compare(run, a, b) == ORDER_SAME;
+    if (kind == JSON_NUMBER) return path_compare(run, a, b) == ORDER_SAME;
     if (!json_kind_is_container(kind)) {
         const struct slice x = text_of(run, a, 0), y = text_of(run, b, 1);
         return x.len == y.len && path_spend(run, x.len / PATH_SKIPPED_BYTES) && slice_equal(x, y);
@@ -184,7 +183,7 @@ struct relation {
 static bool fails_for_right(void *context, struct json_node right, struct json_location location)
 {
     const struct relation *r = context;
-    if (r->op == TERM_ORDER) return !(compare(r->run, r->left, right) & r->term->orders);
+    if (r->op == TERM_ORDER) return !(path_compare(r->run, r->left, right) & r->term->orders);
     if (r->op == TERM_EQUAL) return !are_equal(r->run, r->left, right);
     if (r->op == TERM_IN) return !contains(r->run, right, r->left);
     return !matches(r->run, r->term, r->left, right);

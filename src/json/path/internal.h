@@ -101,8 +101,15 @@ bool path_query(struct path_run *run, const struct path_term *query, struct json
 /* ---- filter.c ---- */
 
 bool path_test(struct path_run *run, const struct path_term *term, struct json_node current);
+/* ORDER_LESS, ORDER_SAME or ORDER_MORE; 0: they have no order. */
+unsigned path_compare(struct path_run *run, struct json_node a, struct json_node b);
 /* The bytes of a canonical string, which may be in `strings[slot]`. */
 struct slice path_unquote(struct path_run *run, struct slice string, unsigned slot);
+
+/* ---- valkey.c ---- */
+
+/* In place of path_test(). */
+bool path_test_as_valkey(struct path_run *run, const struct path_term *term, struct json_node current);
 
 /* ---- regex.c. Patterns and subjects are canonical strings ---- */
 

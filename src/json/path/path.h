@@ -21,6 +21,7 @@ struct json_path {
     /* private */
     struct path_step *steps, *last;
     struct path_block *blocks;
+    bool is_of_valkey;
     bool may_overlap; /* matches can repeat or contain each other */
     struct path_regexes *regexes;
     char *spare;
@@ -31,6 +32,8 @@ struct json_path {
 /* json_path_free() is needed after success, and harmless after failure. `is_legacy` is set in either case. */
 bool json_path_compile(struct json_path *path, struct slice text);
 void json_path_free(struct json_path *path);
+/* Gives a compiled path the meaning that its text has in valkey-json. False: that is not known. */
+bool json_path_adapt_to_valkey(struct json_path *path, struct slice text);
 
 /* The location is valid during the call, which must not change the document. False: stop; it is no error. */
 typedef bool json_path_visit(void *context, struct json_node node, struct json_location location);

@@ -126,6 +126,7 @@ static bool find_element(struct path_run *run, struct json_node array, int64_t i
                          struct json_child *child)
 {
     if (json_node_kind(array) != JSON_ARRAY) return false;
+    if (run->path->is_of_valkey && index < -(int64_t)path_count(run, array)) return false;
     /* In RedisJSON an index before the start means the first element. */
     const uint32_t at = (uint32_t)clamp(index < 0 ? index + path_count(run, array) : index, 0, UINT32_MAX);
     if (!array.group) return scan(run, array, SLICE(""), at, child);
@@ -150,9 +151,12 @@ static bool walk_children(const struct walk *walk, const struct path_step *step,
 {
     struct json_iter iter;
     struct json_child child;
+    __typeof__(path_test) *const test = walk->run->path->is_of_valkey ? path_test_as_valkey : path_test;
+    if (filter && walk->run->path->is_of_valkey && json_node_kind(node) != JSON_ARRAY)
+        return !test(walk->run, filter, node) || walk_from(walk, step, node, depth);
     if (node.group && !path_spend(walk->run, SEEK_WORK)) return false;
     for (json_iter_begin(&iter, node, 0); path_next(walk->run, &iter, &child);)
-        if ((!filter || path_test(walk->run, filter, child.node)) && !walk_child(walk, step, &child, depth))
+        if ((!filter || test(walk->run, filter, child.node)) && !walk_child(walk, step, &child, depth))
             return false;
     return true;
 }
@@ -192,6 +196,11 @@ static bool walk_selector(const struct walk *walk, const struct path_step *step,
     return !is_found || walk_child(walk, step, &child, depth);
 }
 
+static bool tests_scalars(const struct path_run *run, const struct path_step *step)
+{
+    return run->path->is_of_valkey && !step->descends && step->first.kind == SELECT_ALL && step->first.filter;
+}
+
 static bool walk_from(const struct walk *walk, const struct path_step *step, struct json_node node,
                       uint32_t depth)
 {
@@ -202,7 +211,7 @@ static bool walk_from(const struct walk *walk, const struct path_step *step, str
         return walk->visit(walk->context, node, (struct json_location){walk->indexes, depth});
     }
     CHECK(step);
-    if (!json_kind_is_container(json_node_kind(node))) return true;
+    if (!json_kind_is_container(json_node_kind(node)) && !tests_scalars(run, step)) return true;
     if (!path_enter(run)) return false;
     bool goes_on = true;
     for (const struct path_selector *selector = &step->first; selector && goes_on; selector = selector->next)

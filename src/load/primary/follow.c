@@ -13,6 +13,7 @@
 void follow_begin(struct primary_source *source)
 {
     struct player *player = &source->player;
+    player->is_of_valkey = source->position.is_of_valkey;
     player->lacks_db = source->position.db >= shard_config(player->shard)->databases;
     player->session->db = player->lacks_db ? 0 : (uint8_t)source->position.db;
     source->follows = source->owes_record = source->link.owes_ack = true;
@@ -99,6 +100,7 @@ enum loader_pace follow_some(struct loader *loader)
     if (!loader_lock(loader)) return LOADER_POLLS;
     if (!source->follows) {
         const int64_t db = loader->facts.stream_db;
+        source->position.is_of_valkey = loader->facts.is_of_valkey;
         source->position.db = db < 0 ? 0 : db < UINT16_MAX ? (uint16_t)db : UINT16_MAX;
         follow_begin(source);
     }

@@ -1,7 +1,8 @@
 /* See position.h. */
 #include "load/primary/position.h"
 
-#define FIXED_BYTES (23 + NODE_ID_LEN)
+#define FIXED_BYTES  (23 + NODE_ID_LEN)
+#define IS_OF_VALKEY 0x80U /* beside the condition */
 _Static_assert(FIXED_BYTES + CONFIG_HOST_MAX <= LOAD_DETAIL_MAX, "a position fits into a record");
 
 static void put(uint8_t **at, uint64_t number, unsigned bytes)
@@ -23,7 +24,7 @@ void follow_position_write(const struct follow_position *position, struct load_r
     uint8_t *at = record->detail;
     CHECK(record->phase == LOAD_FOLLOWING && position->place.id[0]);
     CHECK(position->write_offset <= position->place.offset);
-    put(&at, position->condition, 1);
+    put(&at, position->condition | (position->is_of_valkey ? IS_OF_VALKEY : 0), 1);
     put(&at, position->address.has_tls, 1);
     put(&at, position->address.has_password, 1);
     put(&at, position->address.port, 2);
@@ -39,9 +40,10 @@ bool follow_position_read(const struct load_record *record, struct follow_positi
 {
     const uint8_t *at = record->detail;
     if (record->detail_len < FIXED_BYTES || record->detail_len >= FIXED_BYTES + CONFIG_HOST_MAX ||
-        *at >= FOLLOW_CONDITIONS)
+        (*at & ~IS_OF_VALKEY) >= FOLLOW_CONDITIONS)
         return false;
-    *position = (struct follow_position){.condition = (enum follow_condition)get(&at, 1)};
+    *position = (struct follow_position){.is_of_valkey = *at & IS_OF_VALKEY};
+    position->condition = (enum follow_condition)(get(&at, 1) & ~IS_OF_VALKEY);
     position->address.has_tls = get(&at, 1);
     position->address.has_password = get(&at, 1);
     position->address.port = (uint16_t)get(&at, 2);

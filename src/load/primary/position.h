@@ -29,6 +29,7 @@ struct follow_position {
     struct replica_place place;
     int64_t write_offset; /* the stream has no write between this and `place` */
     uint16_t db;          /* that the stream has selected */
+    bool is_of_valkey;
 };
 
 void follow_position_write(const struct follow_position *position, struct load_record *record);

@@ -185,6 +185,7 @@ bool load_begin(struct node *node, const struct load_format *format, const struc
     CHECK(!loading->plan);
     if (!measure(node, files, count, error, error_len)) return false;
     loading->rest_at = UINT64_MAX;
+    loading->is_of_valkey = false;
     loading->plan = plan_create(format, files, count);
     if (loading->plan && (atomic_load(&loading->is_held) || create_loaders(node, NULL))) return true;
     snprintf(error, error_len, "Cannot load %s: out of memory", count ? files[0].path : "the data");

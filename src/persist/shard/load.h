@@ -95,6 +95,7 @@ struct load_snapshot_facts {
     int64_t db;    /* that the commands behind it begin in; there may be none such here */
     bool has_ended;
     bool is_share; /* of a cluster's keys */
+    bool is_of_valkey;
 };
 /* `puts`: else it is only checked. `bytes`: that are known to come, at least. NULL: no memory. */
 struct load_snapshot *load_snapshot_begin(struct shard *shard, bool puts, uint64_t bytes);

@@ -114,6 +114,7 @@ static void *begin(struct shard *shard, const struct load_pass *pass)
     }
     session->flags = SESSION_AUTHENTICATED;
     r->player = (struct player){.shard = shard, .session = session, .source = PLAYER_FILE};
+    r->player.is_of_valkey = shard_node(shard)->loading.is_of_valkey;
     return r;
 }
 

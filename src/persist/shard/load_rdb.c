@@ -49,7 +49,7 @@ struct load_snapshot {
     struct losses losses;
     struct subkeys subkeys;
     bool only_checks;
-    bool says_aof, is_share;
+    bool says_aof, is_share, is_of_valkey;
     bool is_aof_base;  /* commands follow */
     char text[176];    /* for `wrong` */
     const char *wrong; /* with a key */
@@ -233,6 +233,7 @@ static void take_note(void *context, struct slice name, struct slice value)
         r->subkeys.written_ms = number * 1000;
     if (r->is_aof_base) r->subkeys.written_ms = 0;
     if (slice_equal(name, SLICE(EXPORT_SHARE_FIELD)) && r->takes_common) warn_of_share(shard_node(r->shard));
+    r->is_of_valkey |= slice_equal(name, SLICE("valkey-ver"));
     bool is_version = slice_equal(name, SLICE("redis-ver")) || slice_equal(name, SLICE("valkey-ver"));
     if (!is_version || !r->takes_common || !host->log) return;
     snprintf(line, sizeof line, "Loading RDB produced by version %.*s", value.len > 32 ? 32 : (int)value.len,
@@ -326,6 +327,7 @@ static bool take(void *reader, const struct load_input *input, size_t *taken, ch
         return false;
     }
     if (*taken < input->len || !input->is_last) note_rest(r, r->taken);
+    if (shard_index(r->shard) == 0) shard_node(r->shard)->loading.is_of_valkey = r->is_of_valkey;
     *taken = LOAD_ENOUGH;
     return true;
 }
@@ -398,6 +400,7 @@ static void take_masters_note(void *context, struct slice name, struct slice val
     int64_t db;
     take_subkey_note(r, name, value);
     r->is_share |= slice_equal(name, SLICE(EXPORT_SHARE_FIELD));
+    r->is_of_valkey |= slice_equal(name, SLICE("valkey-ver"));
     if (slice_equal(name, SLICE("repl-stream-db")) && number_parse_i64(value.ptr, value.len, &db) && db > 0)
         r->stream_db = db;
 }
@@ -435,7 +438,8 @@ struct load_snapshot *load_snapshot_begin_at(struct shard *shard, const struct l
 
 struct load_snapshot_facts load_snapshot_facts(const struct load_snapshot *r)
 {
-    return (struct load_snapshot_facts){sum(r->keys), r->stream_db, r->file.ended, r->is_share};
+    return (struct load_snapshot_facts){sum(r->keys), r->stream_db, r->file.ended, r->is_share,
+                                        r->is_of_valkey};
 }
 
 const struct rdb_file *load_snapshot_file(const struct load_snapshot *r)

@@ -115,11 +115,12 @@ static bool run(struct player *p, const struct player_command *c)
     ctx->in_multi = p->source != PLAYER_MASTER || p->queue_count > 0 || c->command->flags & COMMAND_BLOCKING;
     bool was_paused = shard_env(shard)->expiry_paused;
     ctx->obeys = shard_env(shard)->expiry_paused = true;
+    ctx->obeys_valkey = p->is_of_valkey;
     if (p->source == PLAYER_FILE)
         call_for_file(shard);
     else
         call_for_master(shard, p->session);
-    ctx->obeys = false;
+    ctx->obeys = ctx->obeys_valkey = false;
     shard_env(shard)->expiry_paused = was_paused;
     ctx->command = p->session->last_command = c->command;
     return ctx->reply->errors == errors;

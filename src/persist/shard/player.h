@@ -47,8 +47,9 @@ struct player_command {
     uint64_t offset; /* of its first byte in the input */
 };
 
-/* The owner sets the first three fields, may set the offsets and `lacks_db` between transactions, and clears
- * `wants_ack` and `functions_left_out` when it has acted on them. All else starts as zero. */
+/* The owner sets the first three fields, may set the offsets, `lacks_db` and `is_of_valkey` between
+ * transactions, and clears `wants_ack` and `functions_left_out` when it has acted on them. All else starts as
+ * zero. */
 struct player {
     struct shard *shard;
     struct session *session; /* the owner's; holds the selected database */
@@ -59,6 +60,7 @@ struct player {
     uint64_t functions_left_out; /* SCRIPT commands, which Redis sent before 7.0 */
     bool wants_ack;              /* REPLCONF GETACK has come */
     bool lacks_db;               /* its database does not exist here, until the next SELECT */
+    bool is_of_valkey;           /* as the snapshot before the commands says */
     bool in_multi;
     /* After PLAYER_FAILED: a sentence of printable characters without its end, and where the command
      * begins. */

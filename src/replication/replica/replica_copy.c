@@ -242,6 +242,7 @@ static void finish(struct replica_copy *c)
                 facts.keys, (double)c->arrived / 1e6,
                 (double)(shard_monotonic_us(r->shard) - c->loads_us) / 1e6);
     r->place = r->link.offered;
+    r->player.is_of_valkey = facts.is_of_valkey;
     r->player.lacks_db = facts.db >= shard_config(r->shard)->databases;
     r->session->db = r->player.lacks_db ? 0 : (uint8_t)facts.db;
     r->copies++;
