@@ -195,7 +195,10 @@ static bool list_matches(struct json_call *call, __typeof__(json_path_evaluate) 
 
 bool json_find(struct json_call *call)
 {
-    if (call->error || !call->path.is_root) return list_matches(call, json_path_evaluate);
+    if (call->error || !call->path.is_root)
+        return list_matches(call, json_path_evaluate) &&
+               (!json_obeys_redis(call) || !(call->ctx->command->flags & COMMAND_WRITE) ||
+                json_refuse_overlap(call, JSON_REPEATED));
     call->matches = &call->root;
     call->match_count = 1;
     return true;

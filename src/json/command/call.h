@@ -129,6 +129,15 @@ static inline struct json_planned *json_plan_at(const struct json_call *call, si
     return (struct json_planned *)(void *)call->edits.begin + index;
 }
 
+/* overlap.c: fails another server's command if two of its matches overlap in this way. */
+enum json_overlap { JSON_REPEATED, JSON_NESTED };
+bool json_refuse_overlap(struct json_call *call, enum json_overlap overlap);
+
+static inline bool json_obeys_redis(const struct json_call *call)
+{
+    return call->ctx->obeys && !call->ctx->obeys_valkey;
+}
+
 static inline uint32_t json_plan_count(const struct json_call *call)
 {
     return (uint32_t)(buffer_len(&call->edits) / sizeof(struct json_planned));

@@ -136,7 +136,7 @@ static void note_new_roots(struct json_call *call, const struct triple *triples,
 static bool plan_key(struct json_call *call, struct triple *triples, size_t count)
 {
     if (!json_open(call, triples->at)) return false;
-    if (count > 1 && call->entry.item && call->ctx->obeys && !call->ctx->obeys_valkey)
+    if (count > 1 && call->entry.item && json_obeys_redis(call))
         return plan_as_redis(call, triples, count) || plan_on_draft(call, triples, count);
     if (count > 1)
         return (call->entry.item && plan_independent(call, triples, count)) ||

@@ -91,23 +91,11 @@ static bool plan_new_member(struct json_call *call, const struct json_parsed *va
     return plan_new_members(call, value);
 }
 
-static bool is_inside(struct json_location inner, struct json_location outer)
-{
-    return inner.depth > outer.depth && !memcmp(inner.indexes, outer.indexes, outer.depth * sizeof(uint32_t));
-}
-
 /* valkey-json replaces all matches and adds the member wherever it is missing. It passes on only the commands
  * whose NX or XX held. */
 static bool plan_as_valkey(struct json_call *call, const struct json_parsed *value)
 {
-    uint32_t least_depth = UINT32_MAX;
-    if (!json_find(call)) return false;
     JSON_EACH_MATCH(match, call) {
-        /* It would go on inside the new value of an outer match. */
-        for (const struct json_match *outer = call->matches;
-             value->depth && match->location.depth > least_depth && outer < match; outer++)
-            if (is_inside(match->location, outer->location)) return json_fail(call, JSON_UNKNOWN_EFFECT);
-        if (match->location.depth < least_depth) least_depth = match->location.depth;
         plan_write(call, (struct json_edit){JSON_SET, match->location, .text = value->text},
                    match->location.depth + value->depth);
     }
@@ -130,8 +118,8 @@ bool json_plan_set(struct json_call *call, bool has_root, const struct json_pars
         plan_write(call, (struct json_edit){JSON_SET, .text = value->text}, value->depth);
         return true;
     }
+    if (!json_find(call) || (value->depth && !json_refuse_overlap(call, JSON_NESTED))) return false;
     if (call->ctx->obeys_valkey && mode != JSON_AS_PATCH) return plan_as_valkey(call, value);
-    if (!json_find(call)) return false;
     if (!call->match_count) return mode != JSON_IF_PRESENT && plan_new_member(call, value);
     if (mode == JSON_IF_ABSENT) return false;
     JSON_EACH_MATCH(match, call) {

@@ -211,6 +211,12 @@ void cmd_json_strappend(struct command_context *ctx)
 
 /* ---- arrays ---- */
 
+/* For a command that moves elements. */
+static bool find_arrays(struct json_call *call)
+{
+    return json_find_targets(call, 2) && (!json_obeys_redis(call) || json_refuse_overlap(call, JSON_NESTED));
+}
+
 struct insertion {
     struct slice *texts;
     uint32_t count, depth; /* of the deepest */
@@ -246,7 +252,8 @@ static void insert_values(struct command_context *ctx, bool appends)
         insertion.texts[insertion.count++] = value.text;
         if (value.depth > insertion.depth) insertion.depth = value.depth;
     }
-    if (json_find_targets(&call, 2)) update(&call, JSON_ARRAY, insert, &insertion);
+    if (appends ? json_find_targets(&call, 2) : find_arrays(&call))
+        update(&call, JSON_ARRAY, insert, &insertion);
     json_call_end(&call);
 }
 
@@ -280,7 +287,7 @@ void cmd_json_arrpop(struct command_context *ctx)
     /* RedisJSON takes a malformed index for the default. */
     const bool skips_index =
         ctx->obeys && ctx->argc > 3 && !number_parse_i64(ctx->argv[3].ptr, ctx->argv[3].len, &(int64_t){0});
-    if ((skips_index || json_arg_int(&call, 3, &index)) && json_find_targets(&call, 2))
+    if ((skips_index || json_arg_int(&call, 3, &index)) && find_arrays(&call))
         update(&call, JSON_ARRAY, pop, &index);
     json_call_end(&call);
 }
@@ -303,7 +310,7 @@ void cmd_json_arrtrim(struct command_context *ctx)
     struct json_call call;
     int64_t range[2];
     json_call_begin(&call, ctx, 0);
-    if (json_arg_int(&call, 3, &range[0]) && json_arg_int(&call, 4, &range[1]) && json_find_targets(&call, 2))
+    if (json_arg_int(&call, 3, &range[0]) && json_arg_int(&call, 4, &range[1]) && find_arrays(&call))
         update(&call, JSON_ARRAY, trim, range);
     json_call_end(&call);
 }

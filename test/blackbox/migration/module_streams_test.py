@@ -2,8 +2,8 @@
 """Commands of the JSON and Bloom modules keep the meaning that they had on their source, in a replication stream and
 in an append-only file. What weft sends to replicas works on the modules, and is about as large as the change.
 
-No server with these modules is packaged, so a stand-in sends the commands. The documents that are expected of Valkey
-are those of valkey-json on Valkey 9.1."""
+No server with these modules is packaged, so a stand-in sends the commands. The expected documents are those of
+RedisJSON 8.8, and of valkey-json on Valkey 9.1."""
 import json
 import os
 import sys
@@ -32,6 +32,8 @@ OF_REDIS = [
     ('{"s":"x","b":true,"n":1.5}', ['JSON.CLEAR K $.*'], '{"s":"x","b":true,"n":0}'),
     ('[{"id":1},{"s":"open"}]', ['JSON.DEL K $[?(@.s!="open")]'], '[{"s":"open"}]'),
     ('[{"s":0,"by":0}]', ['JSON.MSET K $[?(@.s==0)].s 1 K $[?(@.s==0)].by 7'], '[{"s":1,"by":7}]'),
+    ('{"a":{"a":1},"b":{"a":2}}', ['JSON.SET K $..a 0'], '{"a":0,"b":{"a":0}}'),
+    ('[[[]]]', ['JSON.ARRAPPEND K $..* 1'], '[[[1],1]]'),
     ('{"a":{"b":1}}', ['JSON.MSET K $.a {"b":2,"c":3} K $.a.b 4'], '{"a":{"b":4,"c":3}}'),
 ]
 OF_VALKEY = [
@@ -129,7 +131,9 @@ def a_load_that_follows_valkey_keeps_the_meaning_after_a_restart(t):
 def a_replica_halts_where_it_cannot_tell(t):
     document = '{"a":[{"b":{"c":1}},{"b":2}]}'
     for snapshot, command in ((VALKEY, 'JSON.DEL k $.a[?(@.b.c==1)]'), (VALKEY, 'JSON.SET k $..* {"b":0}'),
-                              (VALKEY, 'JSON.DEL k $.a[5,1].b'), (REDIS, 'JSON.MSET k $.a[*] {} k $..c 2')):
+                              (VALKEY, 'JSON.DEL k $.a[5,1].b'), (REDIS, 'JSON.MSET k $.a[*] {} k $..c 2'),
+                              (REDIS, 'JSON.NUMINCRBY k $.a[1,1].b 1'), (REDIS, 'JSON.DEL k $.a[0,0]'),
+                              (REDIS, 'JSON.MERGE k $..* {"b":{}}'), (REDIS, 'JSON.ARRPOP k $..* 0')):
         replica, _ = start_replica(t, snapshot, encode('JSON.SET k $ ' + document, command, 'SET later 1'))
         wait_info(replica, master_link_halted=1)
         true('cannot tell' in replica.info()['master_link_error'], replica.info()['master_link_error'])
