@@ -225,7 +225,7 @@ def the_dashboards_combine_the_nodes_of_a_cluster(t):
 
 @suite.test
 def a_member_exports_what_the_clusters_panels_show(t):
-    rows = ('Whole cluster', 'Partitions', 'Forwarding', 'Hot replicas')
+    rows = ('Whole cluster', 'Sites', 'Partitions', 'Forwarding', 'Hot replicas')
     groups = [widget['definition'] for widget in dashboard('datadog')['widgets']]
     equal(tuple(group['title'] for group in groups[-len(rows):]), rows)
     sent = {re.search(r':([\w.]+)\{', request['q'])[1] for group in groups[-len(rows):] for widget in group['widgets']
@@ -238,7 +238,7 @@ def a_member_exports_what_the_clusters_panels_show(t):
         statsd.bind(('127.0.0.1', 0))
         statsd.settimeout(servers.PATIENCE_S)
         with Cluster(t, 2, ['--statsd-address', '127.0.0.1:%d' % statsd.getsockname()[1], '--telemetry-interval', 1],
-                     http=True) as cluster:
+                     http=True, each=lambda node: ['--cluster-site', 'site%d' % node]) as cluster:
             cluster.call(1, 'SET', 'k', 'v')
 
             def all_have_come():
