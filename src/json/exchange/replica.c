@@ -7,9 +7,6 @@
 #include "json/exchange/exchange.h"
 #include "json/mutate.h"
 
-#define REORDERED_MEMBERS_MAX 8U
-#define REORDERED_BYTES_MAX   1024U
-
 struct repeating {
     const struct entry *entry;
     struct buffer path, scratch;
@@ -52,27 +49,13 @@ static bool select_children(struct repeating *r, struct slice name, uint32_t ind
     return true;
 }
 
-static bool has_short_tail(struct json_node object, uint32_t index)
-{
-    size_t bytes = 0;
-    struct json_iter iter;
-    struct json_child member;
-    for (json_iter_begin(&iter, object, index + 1); json_iter_next(&iter, &member);) {
-        if (member.index > index + REORDERED_MEMBERS_MAX || member.node.group) return false;
-        bytes += member.name.len + member.node.text.len;
-    }
-    return bytes <= REORDERED_BYTES_MAX;
-}
-
-/* A replica can only append. So a few short members after a peer's new one are removed, and set again. If
- * there are more, the replica has the new member last. */
+/* A replica can only append. So the members after a peer's new one are removed, and set again. */
 static void insert_member(struct repeating *r, struct json_node object, uint32_t index)
 {
     const size_t len = buffer_len(&r->path);
     struct json_iter iter;
     struct json_child member;
-    const uint32_t last = has_short_tail(object, index) ? UINT32_MAX : index;
-    for (json_iter_begin(&iter, object, index); json_iter_next(&iter, &member) && member.index <= last;
+    for (json_iter_begin(&iter, object, index); json_iter_next(&iter, &member);
          buffer_truncate(&r->path, len)) {
         if (!select_children(r, member.name, 0, 1)) {
             send_value(r, object);
