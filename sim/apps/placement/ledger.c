@@ -165,13 +165,12 @@ void ledger_note_repair(struct process *m, unsigned partition)
 {
     for (int tag = 0; tag < m->run->plan.settings.ledger; tag++) {
         if (tag_at(m->run, tag)->partition != partition) continue;
-        struct seen seen;
+        const struct seen *seen = &placed(m)->copies[tag].live;
         size_t count;
         const struct ledger_entry *entries = entries_of(m->run, tag, &count);
-        copies_read(m, tag, &seen);
         for (size_t i = 0; i < count; i++) {
             struct ledger_write *write = ledger_write(m->run, entries[i].write);
-            if (write->evictors && write->time > seen.times[write->start]) write->evictors |= process_bit(m);
+            if (write->evictors && write->time > seen->times[write->start]) write->evictors |= process_bit(m);
         }
     }
 }
@@ -411,8 +410,8 @@ static void check_own_writes(const struct view *view, uint64_t after, uint64_t b
     for (const struct ledger_entry *entry = entries; entry < entries + count; entry++) {
         const struct ledger_write *write = ledger_write(run, entry->write);
         if (write->start == start && write->time > after && write->time < before)
-            run_fail(run, ORACLE_LOSS, NULL, "node %d writes to {%s} without its write %u of the same origin", m->id,
-                     tag_at(run, view->tag)->name, entry->write);
+            run_fail(run, ORACLE_LOSS, NULL, "node %d writes to {%s} without its write %u of the same origin",
+                     m->id, tag_at(run, view->tag)->name, entry->write);
     }
 }
 
