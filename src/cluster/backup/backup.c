@@ -13,6 +13,7 @@
 #define LOOK_US           1000
 #define RETRY_US          100000
 #define PATIENCE_US       15000000 /* for a partition without a holder that can be asked */
+#define KEPT_US           30000000 /* for a borrower without a link */
 #define ATTEMPTS_MAX      10       /* at one partition, which were broken off */
 #define MUTANT_SILENCE_US 10000000
 
@@ -32,6 +33,8 @@ struct loan {
     bool is_open, is_asked;
     uint8_t partition;
     struct question question;
+    struct buffer answer; /* the last message, until the next question shows that it has arrived */
+    int64_t unlinked_us;  /* since then the question's link is gone; 0: it is not */
 };
 
 /* This node's own backup. */
@@ -49,7 +52,7 @@ struct fetch {
 struct backup_state {
     struct fetch fetch;
     uint64_t last_number;
-    uint64_t borrowers; /* node IDs whose loans are open or asked */
+    uint64_t borrowers; /* node IDs whose loans are open, asked or have an answer */
     bool has_more;
     struct loan *loans; /* by node ID; NULL until the first */
 };
@@ -87,9 +90,8 @@ static void send_message(struct shard *shard, unsigned node, uint64_t link, stru
 
 static void take_question(struct shard *shard, unsigned node, const struct question *question);
 
-static void send_question(struct shard *shard, unsigned holder, struct question *question)
+static void send_question(struct shard *shard, unsigned holder, const struct question *question)
 {
-    question->number = ++own_state(shard)->last_number;
     if (holder == cluster_of(shard)->node) {
         take_question(shard, holder, question);
         return;
@@ -103,10 +105,12 @@ static void send_question(struct shard *shard, unsigned holder, struct question 
     send_message(shard, holder, question->link, &message);
 }
 
-/* Lets the holder close its image. */
+/* Lets the holder close its image, and forget its last answer. */
 static void release_holder(struct shard *shard, const struct fetch *fetch)
 {
-    struct question other = {.link = fetch->question.link, .partition = (uint8_t)(fetch->partition + 1)};
+    const struct question other = {.number = ++own_state(shard)->last_number,
+                                   .link = fetch->question.link,
+                                   .partition = (uint8_t)(fetch->partition + 1)};
     if (fetch->holder) send_question(shard, fetch->holder, &other);
 }
 
@@ -136,6 +140,7 @@ static void take_answer(struct shard *shard, unsigned node, uint64_t number, enu
     fetch->unserved_since_us = 0;
     own_state(shard)->has_more = true;
     if (kind != ANSWER_LAST) return;
+    if (node != cluster_of(shard)->node) release_holder(shard, fetch);
     fetch->partition++;
     fetch->holder = fetch->attempts = 0;
     fetch->refusers = 0;
@@ -173,6 +178,7 @@ static const char *ask(struct shard *shard, struct fetch *fetch)
     if (fetch->holder) {
         fetch->is_asked = true;
         fetch->asked_us = now_us;
+        fetch->question.number = ++own_state(shard)->last_number;
         send_question(shard, fetch->holder, &fetch->question);
         return NULL;
     }
@@ -183,10 +189,34 @@ static const char *ask(struct shard *shard, struct fetch *fetch)
            "CLUSTER PLACEMENT";
 }
 
+/* A holder of 0.4.0 would take a repeated question for the next one. */
+static bool can_repeat(const struct shard *shard, unsigned node)
+{
+    return atomic_load(&cluster_of(shard)->transit.protocols[node]) >= PROTOCOL_0_5;
+}
+
+/* The holder's link has ended. Does the partition go on with the next one? */
+static bool awaits_holder(struct shard *shard, struct fetch *fetch)
+{
+    const uint64_t link = link_to(shard, fetch->holder);
+    if (!can_repeat(shard, fetch->holder)) return false;
+    if (link) {
+        fetch->question.link = link;
+        fetch->unserved_since_us = 0;
+        if (fetch->is_asked) send_question(shard, fetch->holder, &fetch->question);
+        return true;
+    }
+    if (!fetch->unserved_since_us) fetch->unserved_since_us = shard_monotonic_us(shard);
+    const bool was_reset = atomic_load(&cluster_of(shard)->transit.sessions[fetch->holder]);
+    return (was_reset || !choose_holder(shard, fetch)) &&
+           shard_monotonic_us(shard) < fetch->unserved_since_us + PATIENCE_US;
+}
+
 static void check_holder(struct shard *shard, struct fetch *fetch)
 {
     if (!fetch->holder) return;
-    bool is_lost = fetch->question.link != link_to(shard, fetch->holder) || !can_answer(shard, fetch->holder);
+    bool is_lost = fetch->question.link != link_to(shard, fetch->holder) ? !awaits_holder(shard, fetch)
+                                                                         : !can_answer(shard, fetch->holder);
     if (MUTANT(backup_fails_on_slow_link))
         is_lost |= fetch->is_asked && shard_monotonic_us(shard) > fetch->asked_us + MUTANT_SILENCE_US;
     if (!is_lost) return;
@@ -214,6 +244,14 @@ static void step_fetch(struct shard *shard, struct fetch *fetch)
 
 /* ---- lending ---- */
 
+static void send_answer(struct shard *shard, unsigned node, const struct loan *loan)
+{
+    struct buffer message = {0};
+    buffer_append(&message, loan->answer.begin, buffer_len(&loan->answer));
+    message.failed |= loan->answer.failed;
+    send_message(shard, node, loan->question.link, &message);
+}
+
 static void take_question(struct shard *shard, unsigned node, const struct question *question)
 {
     struct backup_state *own = own_state(shard);
@@ -225,9 +263,19 @@ static void take_question(struct shard *shard, unsigned node, const struct quest
             give_up_holder(&own->fetch, true);
         return;
     }
-    own->loans[node].question = *question;
-    own->loans[node].is_asked = own->has_more = true;
+    struct loan *loan = &own->loans[node];
+    const bool is_repeated = question->number == loan->question.number && own->borrowers & node_id_bit(node);
     own->borrowers |= node_id_bit(node);
+    own->has_more = true;
+    loan->unlinked_us = 0;
+    if (is_repeated) {
+        loan->question.link = question->link;
+        if (!loan->is_asked) send_answer(shard, node, loan);
+        return;
+    }
+    buffer_free(&loan->answer);
+    loan->question = *question;
+    loan->is_asked = true;
 }
 
 static void take_record(void *context, const struct record *record)
@@ -273,19 +321,22 @@ static void answer(struct shard *shard, unsigned node, struct loan *loan, enum a
 {
     const bool has_field_ttls = rdb_output_has_field_ttls(shard_node(shard));
     const struct slice records = kind == ANSWER_REFUSED ? SLICE("") : buffer_contents(&loan->records);
-    struct buffer message = {0};
+    struct buffer *message = &loan->answer;
     loan->is_asked = false;
     if (node == cluster_of(shard)->node) {
         take_answer(shard, node, loan->question.number, kind, has_field_ttls, records);
         return;
     }
-    link_message_begin(&message, LINK_BACKUP);
-    write_byte(&message, LANE_ANSWER);
-    write_varint(&message, loan->question.number);
-    write_byte(&message, kind);
-    write_byte(&message, has_field_ttls);
-    buffer_append(&message, records.ptr, records.len);
-    send_message(shard, node, loan->question.link, &message);
+    buffer_clear(message);
+    link_message_begin(message, LINK_BACKUP);
+    write_byte(message, LANE_ANSWER);
+    write_varint(message, loan->question.number);
+    write_byte(message, kind);
+    write_byte(message, has_field_ttls);
+    buffer_append(message, records.ptr, records.len);
+    buffer_free(&loan->records);
+    send_answer(shard, node, loan);
+    if (kind == ANSWER_REFUSED) buffer_free(message);
 }
 
 /* The partition is held. */
@@ -314,8 +365,15 @@ static void go_on_with_image(struct shard *shard, unsigned node, struct loan *lo
 
 static void step_loan(struct shard *shard, unsigned node, struct loan *loan)
 {
-    const bool has_lost_link = loan->question.link != link_to(shard, node);
-    if (has_lost_link) loan->is_asked = false;
+    const int64_t now_us = shard_monotonic_us(shard);
+    if (loan->question.link != link_to(shard, node) && !loan->unlinked_us) loan->unlinked_us = now_us;
+    const bool has_lost_link =
+        loan->unlinked_us && (!can_repeat(shard, node) || now_us > loan->unlinked_us + KEPT_US);
+    if (has_lost_link) {
+        loan->is_asked = false;
+        loan->question.number = 0;
+        buffer_free(&loan->answer);
+    }
     const bool is_over = loan->is_open && (loan->is_asked ? loan->question.begins ||
                                                                 loan->question.partition != loan->partition
                                                           : has_lost_link);
@@ -357,8 +415,10 @@ static void background(struct shard *shard)
     step_fetch(shard, &own->fetch);
     for (uint64_t nodes = own->borrowers; nodes; nodes &= nodes - 1) {
         const unsigned node = (unsigned)__builtin_ctzll(nodes);
-        step_loan(shard, node, &own->loans[node]);
-        if (!own->loans[node].is_open && !own->loans[node].is_asked) own->borrowers &= ~node_id_bit(node);
+        struct loan *loan = &own->loans[node];
+        step_loan(shard, node, loan);
+        if (!loan->is_open && !loan->is_asked && !buffer_len(&loan->answer))
+            own->borrowers &= ~node_id_bit(node);
     }
 }
 
@@ -376,15 +436,19 @@ static void start(struct shard *shard)
 {
     const bool is_active = cluster_of(shard) && shard_index(shard) == 0;
     service_set_active(shard, &backup_service, is_active);
-    if (is_active) followers_set_gate(shard, backup_gate);
+    if (!is_active) return;
+    followers_set_gate(shard, backup_gate);
+    own_state(shard)->last_number = (uint64_t)shard_now_us(shard); /* unlike those of an earlier process */
 }
 
 /* No other shard runs any more. */
 static void stop(struct shard *shard)
 {
     const struct backup_state *own = own_state(shard);
-    for (unsigned node = 0; own->loans && node < ORIGIN_NODES; node++)
+    for (unsigned node = 0; own->loans && node < ORIGIN_NODES; node++) {
         if (own->loans[node].is_open) close_loan(cluster_of(shard), &own->loans[node]);
+        buffer_free(&own->loans[node].answer);
+    }
     free(own->loans);
 }
 

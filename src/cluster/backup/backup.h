@@ -8,9 +8,10 @@
  * which follows the changes until it is through. So each partition is as it was at one moment, but not all at
  * the same one. If the holder fails or gives the partition up, that begins again at another.
  *
- * An answer may take any time. It is awaited for as long as its link is up and its holder does not hang, and
- * an image stays open for as long as its link is up. For that, whatever loses a message closes the link. A
- * backup fails if a partition has had no holder for PATIENCE_US, or has been begun ATTEMPTS_MAX times.
+ * An answer may take any time. It is awaited for as long as its link is up and its holder does not hang. For
+ * that, whatever loses a message closes the link. On the next link the question is repeated, and gets the same
+ * answer: a holder keeps that and its image for KEPT_US without a link. A backup fails if a partition
+ * has had no holder for PATIENCE_US, or has been begun ATTEMPTS_MAX times.
  *
  *     LINK_BACKUP   ASK u8    | number | partition u8 | begins it u8
  *                   ANSWER u8 | number | enum answer_kind u8 | has TTLs of fields u8 | records

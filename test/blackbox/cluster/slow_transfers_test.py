@@ -1,6 +1,7 @@
 #!/usr/bin/python3
 """Repairs, frames and copies of the home keys on slow lines, and across reconnects (src/cluster/repair/route.c)."""
 import os
+import subprocess
 import sys
 import time
 
@@ -8,7 +9,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 from cluster import QUICK, Cluster, number  # noqa: E402
 from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 from homes import homed, others, wait_home  # noqa: E402
-from placement import local_keys  # noqa: E402
+from placement import key_on, local_keys, placed  # noqa: E402
 from sites import named, split, write_noise  # noqa: E402
 
 suite = Suite('slow transfers')
@@ -71,6 +72,20 @@ def a_copy_of_the_home_keys_goes_on_after_a_reset(t):
         cluster.settle()
         equal(number(cluster, far, 'home_copies_taken'), 1)
         equal(local_keys(cluster, far), 300)
+
+
+@suite.test
+def a_backup_goes_on_after_a_reset(t):
+    with placed(t, 2, 1) as cluster:
+        tag = '{%s}' % key_on(cluster, 2)
+        write_noise(cluster, 2, tag, 1000, LOAD // 1000)
+        path = os.path.join(cluster.nodes[1].dir, 'backup.rdb')
+        cluster.network.rates = {(2, 1): 1000000}
+        with subprocess.Popen(['redis-cli', '-p', str(cluster.nodes[1].port), '--rdb', path],
+                              stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as backup:
+            transfer_with_resets(cluster, (2,), 1, lambda: backup.poll() is not None)
+        equal(backup.returncode, 0)
+        equal(Cluster.of(t.start(['--import', path, '--save', ''])).contents(1), cluster.contents(2))
 
 
 @suite.test
