@@ -212,7 +212,7 @@ static bool applies(const struct plan *plan)
 {
     const struct settings *s = &plan->settings;
     const bool have_all_keys = !s->site_names || !s->factor;
-    return s->line_check && s->sites > 1 && s->nodes >= s->sites && have_all_keys;
+    return s->line_check && s->sites > 1 && s->nodes - s->witness >= s->sites && have_all_keys;
 }
 
 const struct checker lines_checker = {

@@ -113,9 +113,7 @@ enum node_condition condition_of_machine(const struct cluster_thread *t)
 static uint8_t own_flags(const struct cluster_thread *t)
 {
     const struct cluster *cluster = t->shared;
-    return (t->stop_us ? CONDITION_IS_STOPPING : 0) |
-           (distances_repairs_from_afar(t) ? CONDITION_REPAIRS_FROM_AFAR : 0) |
-           (t->spread.spares.declined ? CONDITION_DECLINES_SPARES : 0) |
+    return (t->spread.spares.declined ? CONDITION_DECLINES_SPARES : 0) |
            (atomic_load(&cluster->is_working) ? CONDITION_IS_WORKING : 0) |
            (atomic_load(&cluster->home.store->stuck_index) ? CONDITION_CANNOT_COMMIT : 0);
 }
@@ -241,6 +239,7 @@ static void fill(struct cluster_link *link)
     struct condition_notice *told = &link->told_condition;
     const struct condition_notice now = {.trails = t->conditions.trails[t->shared->node],
                                          .linked = t->status->linked,
+                                         .gateway = t->gateways.notice,
                                          .priority = t->condition->priorities[t->shared->node],
                                          .condition = t->conditions.of[t->shared->node],
                                          .flags = own_flags(t),
@@ -248,15 +247,19 @@ static void fill(struct cluster_link *link)
                                          .exists = true};
     if (told->exists && told->condition == now.condition && told->trails == now.trails &&
         told->linked == now.linked && told->flags == now.flags && told->priority == now.priority &&
-        told->size_bits == now.size_bits)
+        told->size_bits == now.size_bits && !memcmp(&told->gateway, &now.gateway, sizeof now.gateway))
         return;
     const size_t begun = link_message_begin(&link->out, LINK_CONDITION);
     write_byte(&link->out, now.condition);
     write_word(&link->out, now.trails);
     write_word(&link->out, now.linked);
-    if (link->protocol >= PROTOCOL_0_5) write_byte(&link->out, now.flags);
-    if (link->protocol >= PROTOCOL_0_5) write_varint(&link->out, now.priority);
-    if (link->protocol >= PROTOCOL_0_5) write_byte(&link->out, now.size_bits);
+    if (link->protocol >= PROTOCOL_0_5) {
+        write_byte(&link->out, now.flags);
+        write_varint(&link->out, now.priority);
+        write_byte(&link->out, now.size_bits);
+        write_word(&link->out, now.gateway.declined);
+        write_word(&link->out, now.gateway.repaired_round);
+    }
     link_message_end(&link->out, begun);
     *told = now;
 }
@@ -284,11 +287,15 @@ static void take(struct cluster_link *link, struct reader *reader)
     const uint8_t flags = link->protocol >= PROTOCOL_0_5 ? read_byte(reader) : 0;
     const uint64_t priority = link->protocol >= PROTOCOL_0_5 ? read_varint(reader) : DEFAULT_PRIORITY;
     const uint8_t size_bits = link->protocol >= PROTOCOL_0_5 ? read_byte(reader) : 0;
+    struct gateway_notice gateway = {0};
+    if (link->protocol >= PROTOCOL_0_5) gateway.declined = read_word(reader);
+    if (link->protocol >= PROTOCOL_0_5) gateway.repaired_round = read_word(reader);
     reader_require(reader, condition < CONDITION_COUNT && priority <= UINT32_MAX && size_bits < 64);
     if (reader->failed) return;
     /* Such a peer forwards its clients' commands even with the factor `all`. */
     link->thread->condition->may_be_chosen |= condition == CONDITION_CANNOT_WRITE;
     link->peer_condition = (struct condition_notice){.trails = trailed,
+                                                     .gateway = gateway,
                                                      .priority = (uint32_t)priority,
                                                      .condition = (uint8_t)condition,
                                                      .flags = flags,

@@ -2,7 +2,8 @@
  *
  *     LINK_CONDITION   enum node_condition u8 | the nodes that it trails u64 | its direct links u64 |
  *                      from protocol 12 on: enum condition_flag u8 | priority |
- *                      on a long link the bits of its mean partition's size in bytes, or else 0: u8
+ *                      on a long link the bits of its mean partition's size in bytes, or else 0: u8 |
+ *                      the members for which it is no gateway u64 | its `repaired_round` u64 (gateway.h)
  *
  * A node *trails* a member until it has all that a recent report of that member names. Placement chooses
  * holders by these facts (placement/rules/choice.h), and the home resigns by them.
@@ -14,16 +15,15 @@
 
 #include <stdatomic.h>
 
+#include "cluster/gateway.h"
 #include "cluster/placement/rules/choice.h"
 
 enum condition_flag {
     /* It has stalled, but uses CPU time and is within cluster-busy-limit-ms. Other holders take its commands
      * all the same. But it stays the home, since a failover would undo its work. */
     CONDITION_IS_WORKING = 1,
-    CONDITION_CANNOT_COMMIT = 2,      /* it is the home (home/commits.c) */
-    CONDITION_DECLINES_SPARES = 4,    /* placement/spares.c */
-    CONDITION_IS_STOPPING = 8,        /* so it takes and relays no more frames */
-    CONDITION_REPAIRS_FROM_AFAR = 16, /* distance.h */
+    CONDITION_CANNOT_COMMIT = 2,   /* it is the home (home/commits.c) */
+    CONDITION_DECLINES_SPARES = 4, /* placement/spares.c */
 };
 
 /* From shard 0 (shard/vitals.c). */
@@ -38,6 +38,7 @@ struct vitals {
 /* What a link has last been told. */
 struct condition_notice {
     uint64_t trails, linked;
+    struct gateway_notice gateway;
     uint32_t priority;
     uint8_t condition, flags, size_bits;
     bool exists;

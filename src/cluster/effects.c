@@ -298,7 +298,9 @@ void cluster_tell(struct cluster_thread *t, struct membership_event event)
     event.writers = roster_writers(t);
     event.awaited_source = t->repair.route && !t->repair.link ? t->repair.route->node : 0;
     event.far = t->distances.far;
-    event.relays = t->distances.relays;
+    event.hinted = t->gateways.hinted;
+    event.barred_sources = t->gateways.barred;
+    event.relays = t->gateways.relays;
     const struct membership_effects effects = membership_step(t->membership, &event);
     for (unsigned i = 0; i < effects.count; i++) act(t, &effects.list[i]);
 }

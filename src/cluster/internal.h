@@ -7,6 +7,7 @@
 #include "cluster/barrier/rule.h"
 #include "cluster/cluster.h"
 #include "cluster/distance.h"
+#include "cluster/gateway.h"
 #include "cluster/link/admission.h"
 #include "cluster/link/channels.h"
 #include "cluster/link/pace.h"
@@ -239,7 +240,7 @@ struct repair_pass {
     struct parcel_route *route; /* a reference; NULL: there is no repair */
     struct cluster_link *link;  /* NULL also while it waits for its source to reconnect */
     bool is_anti_entropy, has_failed, has_progress, has_stalled;
-    enum distance_turn turn;
+    bool has_begun;                 /* an exchange */
     bool has_caches;                /* anti-entropy includes partitions in which keys were evicted */
     uint64_t received_before;       /* bytes, on all links */
     uint64_t stream_bytes_before;   /* of `link` */
@@ -311,6 +312,7 @@ struct cluster_thread {
     struct wholeness_state wholeness;
     struct conditions conditions;
     struct distances distances;
+    struct gateways gateways;
     /* The protocols' private state (protocols.h). */
     struct admission_state *admission;
     struct adoption_turn *adoption;

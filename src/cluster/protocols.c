@@ -8,6 +8,7 @@ const struct cluster_protocol *const cluster_protocols[] = {
     &newcomer_protocol, /* starts with the seeds of adoption */
     &split_protocol,
     &distance_protocol,
+    &gateway_protocol,
     &membership_protocol,
     &admission_protocol,
     &status_protocol,

@@ -60,6 +60,7 @@ struct link {
     enum membership_state peer_state; /* LOADING until its first gossip */
     unsigned target;                  /* 0: the peer has dialled, or it is a tunnel */
     bool is_ours, is_tunnel;          /* is_ours: this node has begun it */
+    bool is_hinted;                   /* when it was dialled, a peer had a link to that node */
     uint64_t id;                      /* a serial number times LINKS_MAX, plus the index */
     uint64_t dial_id;                 /* the ID at the end that dialled */
     uint64_t origin;
@@ -83,7 +84,7 @@ struct route {
 struct repair {
     struct link *link; /* NULL: none runs */
     int64_t progress_ms;
-    bool is_from_serving, is_anti_entropy;
+    bool is_from_serving, is_anti_entropy, only_compares;
 };
 
 struct membership {
@@ -97,14 +98,14 @@ struct membership {
     char observed_host[MEMBER_ADDRESS_HOST_MAX];
     uint64_t generation, saved; /* grows with each change of the table or the state */
     uint64_t link_serial;
-    uint64_t reused;                     /* of ON_REUSE */
-    unsigned lost_claims;                /* how often in a row another origin has overwritten its entry */
-    uint64_t needed_links, urgent_links; /* these and `lacks_data` are those of the present event */
-    uint64_t writers;                    /* the same */
-    const uint8_t *relays;               /* the same */
-    unsigned awaited_source;             /* the same */
-    uint64_t far;                        /* the same */
-    uint64_t was_presumed;               /* at the last report */
+    uint64_t reused;                      /* of ON_REUSE */
+    unsigned lost_claims;                 /* how often in a row another origin has overwritten its entry */
+    uint64_t needed_links, urgent_links;  /* these and `lacks_data` are those of the present event */
+    uint64_t writers;                     /* the same */
+    const uint8_t *relays;                /* the same */
+    unsigned awaited_source;              /* the same */
+    uint64_t far, hinted, barred_sources; /* the same */
+    uint64_t was_presumed;                /* at the last report */
     bool has_repaired, has_left, is_over_backlog, lacks_data;
     struct repair repair;
     unsigned repair_turn, anti_entropy_turn, keys_turn; /* the index of the link that was chosen last */
@@ -157,6 +158,7 @@ void links_greet(struct membership *m, struct link *link, const struct membershi
 void links_close(struct membership *m, struct link *link, enum membership_cause cause);
 void links_expire(struct membership *m);
 void links_dial(struct membership *m);
+void links_update_status(struct membership *m);
 void links_gossip(struct membership *m);
 bool links_have_heard_seeds(struct membership *m); /* but for those that have left */
 bool links_reach_all(struct membership *m);        /* seeds and members */

@@ -86,6 +86,7 @@ static struct link *begin_link(struct membership *m, enum membership_effect_kind
                           .target = target,
                           .is_ours = target || wanted,
                           .is_tunnel = kind == DO_TUNNEL,
+                          .is_hinted = target && wanted && m->hinted & node_bit(wanted),
                           .id = ++m->link_serial * LINKS_MAX + index,
                           .heard_ms = m->now_ms};
     struct membership_effect *effect = emit(m, kind, link);
@@ -137,6 +138,9 @@ void links_close(struct membership *m, struct link *link, enum membership_cause 
                link->target && link->phase == LINK_GREETING ? &m->targets[link->target].address : NULL);
     if ((is_trouble || cause == CAUSE_TLS) && link->target >= FIRST_SEED && link->target < FIRST_MEET)
         m->targets[link->target].reached_ms = m->now_ms; /* a seed that refuses is not unreachable as well */
+    if (link->phase == LINK_OPEN && !link->is_tunnel)
+        m->status.unreachable |= node_bit(origin_node(link->origin));
+    if (link->phase == LINK_GREETING && link->is_hinted) m->status.unreachable |= node_bit(link->target);
     if (link->phase == LINK_OPEN)
         routes_remove_link(m, link);
     else
@@ -198,6 +202,20 @@ void links_expire(struct membership *m)
     }
 }
 
+void links_update_status(struct membership *m)
+{
+    struct membership_status *status = &m->status;
+    for (uint64_t nodes = m->hinted & ~status->linked; nodes; nodes &= nodes - 1)
+        if (!m->targets[__builtin_ctzll(nodes)].is_used) status->unreachable |= nodes & -nodes;
+    status->unreachable &= m->hinted & ~status->linked;
+    status->synced_sources = status->failed_sources = 0;
+    for (const struct link *link = m->links; link < m->links + m->link_end; link++) {
+        if (link->phase != LINK_OPEN) continue;
+        if (link->sync == SYNC_DONE) status->synced_sources |= node_bit(origin_node(link->origin));
+        if (link->sync == SYNC_FAILED) status->failed_sources |= node_bit(origin_node(link->origin));
+    }
+}
+
 void links_gossip(struct membership *m)
 {
     for (struct link *link = m->links; link < m->links + m->link_end; link++) {
@@ -243,8 +261,8 @@ static void dial_if_due(struct membership *m, unsigned index)
 {
     struct target *target = &m->targets[index];
     int64_t pause_ms = is_forgotten(m, index) ? FORGOTTEN_DIAL_MS : target->backoff_ms;
-    if (index < FIRST_SEED && m->urgent_links & node_bit(index))
-        pause_ms = target->backoff_ms = BACKOFF_MIN_MS;
+    const uint64_t urgent = m->urgent_links | (m->far & m->hinted & ~m->status.unreachable);
+    if (index < FIRST_SEED && urgent & node_bit(index)) pause_ms = target->backoff_ms = BACKOFF_MIN_MS;
     if (is_reached(m, target)) {
         target->reached_ms = m->now_ms;
         target->backoff_ms = BACKOFF_MIN_MS;

@@ -442,6 +442,8 @@ struct membership_effects membership_step(struct membership *m, const struct mem
     m->urgent_links = event->urgent_links;
     m->writers = event->writers;
     m->far = event->far;
+    m->hinted = event->hinted;
+    m->barred_sources = event->barred_sources;
     m->relays = event->relays;
     m->awaited_source = event->awaited_source;
     handle(m, event);
@@ -455,6 +457,7 @@ struct membership_effects membership_step(struct membership *m, const struct mem
         if (!m->has_left) claim_entry(m);
         links_dial(m);
         links_gossip(m);
+        links_update_status(m);
         update_status(m);
         start_new_rules(m);
         if (m->saved != m->generation) emit(m, DO_SAVE, NULL);

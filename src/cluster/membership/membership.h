@@ -175,8 +175,9 @@ struct membership_event {
     uint64_t urgent_links;   /* of every event: node IDs that are dialled without a back-off */
     unsigned awaited_source; /* of every event: the node ID whose repair goes on with its next link, or 0 */
     uint64_t writers;        /* of every event: the node IDs of the origins that the data may contain */
-    /* Of every event (cluster/distance.h): node IDs in other sites; by node ID, the preferred relay. */
-    uint64_t far;
+    /* Of every event (cluster/gateway.h): node IDs in other sites; those to which a peer has a link; those from
+     * which it must not repair; by node ID, the preferred relay. */
+    uint64_t far, hinted, barred_sources;
     const uint8_t *relays; /* may be NULL */
     enum membership_state state;
     enum membership_cause cause;
@@ -228,8 +229,10 @@ struct membership_status {
     uint64_t linked, members, silent; /* a bit for each node ID; before the first repair all are `members` */
     uint64_t nodes, forgotten;        /* by the table */
     uint64_t presumed;                /* `members` that only the data names, as after a restore */
-    bool has_all_seeds;               /* each has sent its table, has left, or is this node */
-    bool has_other_seed;              /* than this node; valid with `has_all_seeds` */
+    uint64_t unreachable;             /* `hinted`, and since then a dial has failed or the link has ended */
+    uint64_t synced_sources, failed_sources; /* by how the last repair over the open link has ended */
+    bool has_all_seeds;                      /* each has sent its table, has left, or is this node */
+    bool has_other_seed;                     /* than this node; valid with `has_all_seeds` */
     bool drains;
     bool is_latecomer;     /* its cluster had begun to serve before this process met it */
     bool is_returning;     /* the table has named an earlier start of this node */

@@ -178,6 +178,11 @@ static bool is_unsynced(const struct link *link)
     return link->sync != SYNC_DONE;
 }
 
+static bool is_barred(const struct membership *m, const struct link *link)
+{
+    return m->barred_sources & node_bit(origin_node(link->origin));
+}
+
 /* Begins a repair from the next suitable link after `*turn`. False: there is none. */
 static bool begin_repair_among(struct membership *m, uint64_t nodes, unsigned *turn,
                                bool (*suits)(const struct link *))
@@ -186,15 +191,16 @@ static bool begin_repair_among(struct membership *m, uint64_t nodes, unsigned *t
         unsigned index = (*turn + i) % m->link_end;
         struct link *link = &m->links[index];
         if (link->phase != LINK_OPEN || link->peer_state == MEMBERSHIP_LOADING) continue;
+        const bool only_compares = turn != &m->repair_turn && m->has_repaired && !link->wants_repair;
         if (m->now_ms < link->repair_after_ms || !suits(link) ||
-            !(nodes & node_bit(origin_node(link->origin))))
+            !(nodes & node_bit(origin_node(link->origin))) || (!only_compares && is_barred(m, link)))
             continue;
         *turn = index;
-        m->repair = (struct repair){link, m->now_ms, is_serving(link), turn == &m->anti_entropy_turn};
+        m->repair =
+            (struct repair){link, m->now_ms, is_serving(link), turn == &m->anti_entropy_turn, only_compares};
         struct membership_effect *effect = emit(m, DO_REPAIR, link);
         effect->is_for_wanted_keys = turn == &m->keys_turn;
-        effect->is_anti_entropy = (m->repair.is_anti_entropy || effect->is_for_wanted_keys) &&
-                                  m->has_repaired && !link->wants_repair;
+        effect->is_anti_entropy = only_compares;
         link->wants_keys = false;
         return true;
     }
@@ -213,6 +219,10 @@ void routes_advance(struct membership *m)
 {
     drop_idle_relays(m);
     if (m->repair.link && has_passed(m, m->repair.progress_ms, REPAIR_STALL_MS)) cancel_repair(m, false);
+    if (m->repair.link && !m->repair.only_compares && is_barred(m, m->repair.link)) {
+        emit(m, DO_CANCEL_REPAIR, m->repair.link); /* which is no failure */
+        m->repair.link = NULL;
+    }
     if (m->repair.link) return;
     if (m->awaited_source) {
         begin_repair_among(m, node_bit(m->awaited_source), &m->repair_turn, is_any);
@@ -221,6 +231,7 @@ void routes_advance(struct membership *m)
         if (m->now_ms < m->anti_entropy_ms || !begin_repair(m, &m->anti_entropy_turn, is_any))
             if (!begin_repair(m, &m->repair_turn, is_wanted)) begin_repair(m, &m->keys_turn, has_wanted_keys);
     } else if (!begin_repair(m, &m->repair_turn, is_serving) && m->status.state == MEMBERSHIP_JOINING) {
-        begin_repair(m, &m->repair_turn, is_unsynced);
+        if (!begin_repair(m, &m->repair_turn, is_unsynced) && m->barred_sources)
+            begin_repair(m, &m->repair_turn, is_wanted);
     }
 }

@@ -24,7 +24,7 @@ static void tell_lack(struct cluster_link *link, const struct replog *log, int64
     /* To the membership, a position that stands still is a stall. On a far link only the check can tell. */
     const bool advances =
         lag_us && t->distances.far & node_id_bit(log->node) && !catch_up_is_stalled(t, link);
-    if (!lag_us && distances_expect_link(link, log)) return;
+    if (!lag_us && gateway_expects_link(link, log)) return;
     cluster_tell(link->thread,
                  (struct membership_event){.kind = ON_LACKS,
                                            .link = link->id,
@@ -302,7 +302,7 @@ static bool awaits_far_frames(const struct cluster_thread *t, const struct vecto
         if (!log || furthest(log) >= position || !(t->distances.far & node_id_bit(log->node))) continue;
         for (const struct cluster_link *link = t->links; link; link = link->next)
             if (link->state == LINK_OPEN && !link->is_crowded &&
-                (link->log == log || distances_expect_link(link, log)))
+                (link->log == log || gateway_expects_link(link, log)))
                 return true;
     }
     return false;
@@ -357,10 +357,14 @@ bool catch_up_is_stalled(const struct cluster_thread *t, const struct cluster_li
 {
     const struct report_check *check = &t->checks[link->log->node];
     const int64_t patience_us = t->status->state == MEMBERSHIP_SERVING ? PATIENCE_US : START_PATIENCE_US;
-    const int64_t since_us =
-        t->repair.link == link ? check->progress_us : distances_wait_until_us(link, check->progress_us);
-    if (!check->report || check->report->alias != link->log->alias || t->now_us < since_us + patience_us)
+    if (!check->report || check->report->alias != link->log->alias ||
+        t->gateways.barred & node_id_bit(link->log->node))
         return false;
+    const bool is_far = t->distances.far & node_id_bit(link->log->node);
+    const int64_t since_us = is_far && link->opened_us > check->progress_us && t->repair.link != link
+                                 ? link->opened_us
+                                 : check->progress_us;
+    if (t->now_us < since_us + patience_us) return false;
     return t->now_us >= since_us + patience_us + 4 * link->trip_us ||
            (link_is_long(link) && has_received_all(t, check->report));
 }

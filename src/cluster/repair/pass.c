@@ -84,7 +84,6 @@ void repair_pass_begin(struct cluster_thread *t, struct cluster_link *link,
                                  .stream_bytes_before = link->reader.bytes[CHANNEL_STREAM],
                                  .began_us = t->now_us,
                                  .refreshed_us = t->now_us};
-    pass->turn = distances_take_turn(t, true);
     if (!pass->is_anti_entropy || !link->log->report) return;
     pass->wanted = bitmap_and(shared_take(&t->shared->eviction.wanted[link->log->node]), t->spread.serves);
     pass->todo = pass->wanted = bitmap_without(pass->wanted, link->log->spread.unserved);
@@ -127,6 +126,7 @@ void repair_pass_interrupt(struct cluster_thread *t, bool may_resume)
 static bool may_await_source(const struct cluster_thread *t)
 {
     const struct parcel_route *route = t->repair.route;
+    if (t->gateways.barred & node_id_bit(route->node)) return false;
     if (route->link || transit_suspended_nodes(t) & node_id_bit(route->node)) return true;
     for (const struct cluster_link *link = t->links; link; link = link->next)
         if (link->state == LINK_OPEN && catch_up_is_stalled(t, link)) return false;
@@ -233,6 +233,7 @@ static bool start_exchange(struct cluster_thread *t, unsigned p)
     if (!parcel) return false;
     parcel->yields_to_clients = link_is_long(pass->link);
     parcel->yields_to_frames = parcel->yields_to_clients && !bitmap_has(&pass->wanted, p);
+    pass->has_begun = true;
     bitmap_add(&pass->tried, p);
     bitmap_add(&pass->running, p);
     bitmap_drop(&pass->parked, p);
@@ -340,9 +341,7 @@ static void repair_pass_step(struct cluster_thread *t)
 {
     take_parcels(t);
     if (!t->repair.link || t->repair.link->state != LINK_OPEN || t->stop_us) return;
-    if (t->repair.turn == TURN_IS_OPEN) t->repair.turn = distances_take_turn(t, false);
-    if (t->repair.turn == TURN_IS_TAKEN) repair_pass_fail(t);
-    if (!t->repair.link || t->repair.turn != TURN_IS_OWN || !t->repair.route->is_flowing) return;
+    if (!t->repair.route->is_flowing) return;
     if (t->repair.is_anti_entropy ? compare(t) : catch_up(t)) finish(t);
 }
 

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Sites (src/cluster/distance.h)."""
+"""Sites (src/cluster/distance.h, gateway.h)."""
 import itertools
 import os
 import re
@@ -91,6 +91,45 @@ def a_write_crosses_the_line_once_whichever_node_is_lost(t):
         cluster.wait_equal()
 
 
+def crossed(cluster, first, second):
+    return sum(cluster.network.bytes[way] for way in itertools.product(first, second))
+
+
+@suite.test
+def writes_and_repairs_cross_once_beside_a_witness(t):
+    def each(node):
+        return ['--cluster-witness', 'yes'] if node == 5 else ['--cluster-site', 'abbb'[node - 1]]
+    with Cluster(t, 5, [*QUICK, '--cluster-backlog-size', '1mb'], each=each) as cluster:
+        far = 2, 3, 4
+        cluster.wait_stable()
+        for turn, is_split in enumerate((False, True), 1):
+            before = crossed(cluster, (1,), far)
+            if is_split:
+                split(cluster, (1,), far)
+            for part in range(10):
+                write_noise(cluster, 1, '%d:%d:' % (turn, part), 200)
+                if not is_split:
+                    wait_until(lambda: local_keys(cluster, 2) == local_keys(cluster, 1), 60, 'it has arrived')
+            cluster.network.rates = {(1, node): 1000000 for node in far}
+            cluster.heal(settles=False)
+            wait_until(lambda: all(local_keys(cluster, node) == 2000 * turn for node in far), 60, 'all have it')
+            true(crossed(cluster, (1,), far) - before < 3000000, crossed(cluster, (1,), far) - before)
+
+
+@suite.test
+def the_nodes_of_a_new_site_copy_over_the_line_once(t):
+    for args in (), ('--consistency', 'causal'), ('--cluster-replication-factor', 3):
+        with Cluster(t, 4, [*QUICK, *args], first=1, each=named('--cluster-site', 'abbb')) as cluster:
+            far = 2, 3, 4
+            write_noise(cluster, 1, 'key', 3000)
+            cluster.network.rates = {(1, node): 1000000 for node in far}
+            for node in far:
+                cluster.add(node, start=False).launch()
+            wait_until(lambda: all(b'Serving as node' in cluster.nodes[node].log() and
+                                   local_keys(cluster, node) == 3000 for node in far), 60, 'all have a copy')
+            true(crossed(cluster, (1,), far) < 4500000, (args, crossed(cluster, (1,), far)))
+
+
 @suite.test
 def the_lag_of_a_follower_includes_home_keys(t):
     with homed(t, 3) as cluster:
@@ -138,7 +177,13 @@ def a_split_makes_no_spare_copies_that_do_not_fit(t):
         true(number(cluster, 1, 'partitions_held') > regular, 'it has taken some')
         for node in cluster.nodes:
             write_noise(cluster, node, 'new', 100, 10)
-        cluster.call(1, 'CONFIG', 'SET', 'maxmemory', int(int(cluster.nodes[1].info()['used_memory']) / 0.93))
+
+        def fill_up():
+            """One reading may include buffers that are about to be freed."""
+            used = int(cluster.nodes[1].info()['used_memory'])
+            cluster.call(1, 'CONFIG', 'SET', 'maxmemory', int(used / 0.93))
+            return number(cluster, 1, 'partitions_assigned') == regular
+        wait_until(fill_up, 60, 'it has declined them', 0.5)
         wait_for(lambda: number(cluster, 1, 'partitions_held'), lambda held: held == regular, 'it has given them up')
         cluster.call(1, 'CONFIG', 'SET', 'maxmemory', '24mb')
         cluster.heal()

@@ -1,0 +1,122 @@
+/* See gateway.h. */
+#include "cluster/internal.h"
+
+#include "base/mutant.h"
+
+bool gateway_expects_link(const struct cluster_link *link, const struct replog *log)
+{
+    const struct cluster_thread *t = link->thread;
+    const uint64_t both = node_id_bit(link->log->node) | node_id_bit(log->node);
+    return (t->distances.far & both) == both && log->was_linked && log->origin == t->origins[log->node] &&
+           link->peer_linked & ~t->status->unreachable & node_id_bit(log->node);
+}
+
+/* A witness often reaches both sides of a split, which says nothing about the line between them. */
+static uint64_t find_hinted(const struct cluster_thread *t)
+{
+    uint64_t hinted = 0;
+    for (const struct cluster_link *link = t->links; link; link = link->next)
+        if (link->state == LINK_OPEN &&
+            !(t->status->table.entries[link->log->node].flags & MEMBER_IS_WITNESS))
+            hinted |= link->peer_linked;
+    return hinted & ~node_id_bit(t->shared->node);
+}
+
+/* A node that joins repairs from each peer once, and one that waits for data only from those that serve. */
+static uint64_t find_declined(const struct cluster_thread *t)
+{
+    const struct membership_status *status = t->status;
+    if (status->state < MEMBERSHIP_SEEKING || t->stop_us) return UINT64_MAX;
+    return status->unreachable | status->failed_sources |
+           (status->state == MEMBERSHIP_SERVING ? 0 : status->synced_sources);
+}
+
+/* 0: none has begun its exchanges. */
+static uint64_t find_far_source(const struct cluster_thread *t)
+{
+    const struct repair_pass *pass = &t->repair;
+    return pass->has_begun && !pass->is_anti_entropy ? t->distances.far & node_id_bit(pass->route->node) : 0;
+}
+
+static void update_notice(struct cluster_thread *t)
+{
+    struct gateway_notice *notice = &t->gateways.notice;
+    notice->declined = find_declined(t);
+    if (t->repair.link && find_far_source(t)) {
+        notice->repaired_round = GATEWAY_REPAIRS;
+    } else if (notice->repaired_round == GATEWAY_REPAIRS) {
+        notice->repaired_round = t->round + 1;
+        t->wants_round = true;
+    }
+}
+
+/* Could this node get from that peer all that it would get from another site? */
+static bool can_feed(const struct cluster_link *link)
+{
+    const struct cluster_thread *t = link->thread;
+    if (link->state != LINK_OPEN || link->tunnel.id || link->protocol < PROTOCOL_0_5) return false;
+    const struct replog *log = link->log;
+    const struct bitmap256 missing = bitmap_and(t->spread.takes, log->spread.ignored);
+    return !((t->distances.far | t->status->failed_sources) & node_id_bit(log->node)) &&
+           log->origin == t->origins[log->node] && log->report && bitmap_is_empty(&missing) &&
+           t->conditions.of[log->node] <= CONDITION_CATCHING_UP;
+}
+
+static bool is_of_same_kind(const struct cluster_thread *t, unsigned node)
+{
+    const bool serves = t->status->table.entries[node].flags & MEMBER_IS_SERVING;
+    return serves == (t->status->state == MEMBERSHIP_SERVING);
+}
+
+/* Only the origin itself can tell a new follower which pub/sub messages are new (stream/follow.c). */
+static bool has_heard_directly(const struct cluster_thread *t, unsigned node)
+{
+    for (const struct replog *log = t->all_logs; log; log = log->next)
+        if (log->origin == t->origins[node]) return log->messages_from && !log->doubts_messages;
+    return false;
+}
+
+/* A relayed report does not count for partitions that this node is gaining (repair/catch_up.c). */
+static void prefer_relay(struct cluster_thread *t, unsigned relay, uint64_t nodes)
+{
+    if (t->status->state != MEMBERSHIP_SERVING || !bitmap_covers(t->spread.serves, t->spread.takes)) return;
+    for (; nodes && !MUTANT(far_node_feeds_everybody); nodes &= nodes - 1) {
+        const unsigned node = (unsigned)__builtin_ctzll(nodes);
+        if (relay > t->gateways.relays[node] && has_heard_directly(t, node))
+            t->gateways.relays[node] = (uint8_t)relay;
+    }
+}
+
+static void heed_neighbour(struct cluster_thread *t, const struct cluster_link *link)
+{
+    const struct gateway_notice *notice = &link->peer_condition.gateway;
+    const unsigned node = link->log->node;
+    const bool is_higher = node > t->shared->node;
+    const uint64_t offered = is_higher && is_of_same_kind(t, node) ? t->distances.far & ~notice->declined : 0;
+    const uint64_t awaited = link->log->counted_round < notice->repaired_round ? t->distances.far : 0;
+    const bool must_yield = notice->repaired_round == GATEWAY_REPAIRS && (is_higher || !t->repair.link);
+    prefer_relay(t, node, offered);
+    t->gateways.barred |= (offered | awaited) & ~(must_yield ? 0 : find_far_source(t));
+}
+
+static void update(struct cluster_thread *t)
+{
+    t->gateways = (struct gateways){.notice = t->gateways.notice, .hinted = find_hinted(t)};
+    update_notice(t);
+    if (!t->distances.far || t->status->state < MEMBERSHIP_SEEKING || bitmap_is_empty(&t->spread.takes))
+        return;
+    for (const struct cluster_link *link = t->links; link; link = link->next)
+        if (can_feed(link)) heed_neighbour(t, link);
+    if (MUTANT(site_repairs_for_each_node)) t->gateways.barred = 0;
+}
+
+/* The start of a repair must not rest on the last tick, and the neighbours must hear of it at once. */
+static void step(struct cluster_thread *t)
+{
+    if (!t->repair.link || t->repair.is_anti_entropy || t->gateways.notice.repaired_round == GATEWAY_REPAIRS)
+        return;
+    if (!t->repair.has_begun) distances_update(t);
+    if (t->distances.far & node_id_bit(t->repair.route->node)) update(t);
+}
+
+const struct cluster_protocol gateway_protocol = {.tick = update, .step = step};

@@ -1,0 +1,42 @@
+/* Gateways: data crosses the line to a site once, to one node, from which its neighbours get it.
+ *
+ * The gateway for a far member is the neighbour with the highest ID that takes all of this node's partitions
+ * and does not decline. This node follows the member through it, and leaves repairs from the member to it.
+ * The gateway's reports then show what this node lacks. As a gateway has a higher ID, there is no cycle.
+ * Nodes that serve and nodes that join choose among their own kind.
+ *
+ * A node declines a member that it cannot reach although a peer can, or from which its last repair has
+ * failed. So after a split nobody has to guess whether the gateway is still dialling.
+ *
+ * A repair from afar that has begun goes on, whoever the gateway is by then; of two, that of the higher ID.
+ * The neighbours begin none until they have all that it has brought.
+ *
+ * Tests: test/blackbox/cluster/sites_test.py, weft-sim --sites. */
+#ifndef WEFT_CLUSTER_GATEWAY_H
+#define WEFT_CLUSTER_GATEWAY_H
+
+#include "crdt/lattice/dot.h"
+
+#define GATEWAY_REPAIRS UINT64_MAX
+
+/* What a node tells its neighbours (condition.h). Sets of nodes have a bit for each node ID. */
+struct gateway_notice {
+    uint64_t declined;
+    /* Its reports from this round on have all that it has repaired from afar. GATEWAY_REPAIRS: it is at it. */
+    uint64_t repaired_round;
+};
+
+struct gateways {
+    struct gateway_notice notice;
+    uint64_t hinted;              /* nodes to which a peer has a link */
+    uint64_t barred;              /* far nodes from which this one must not repair now */
+    uint8_t relays[ORIGIN_NODES]; /* the node through which this one should follow it; 0: none */
+};
+
+struct cluster_link;
+struct replog;
+
+/* Does this far peer have a link to that far origin, which this node has yet to dial? */
+bool gateway_expects_link(const struct cluster_link *link, const struct replog *log);
+
+#endif
