@@ -11,6 +11,21 @@ uint32_t bloom_layer_id(uint32_t number, const struct bloom_shape *shape)
     return number ? number << BLOOM_ID_SHIFT | (uint16_t)crc32c(0, shape, sizeof *shape) : 0;
 }
 
+uint32_t bloom_index_for(const struct value *filter, const struct origins *origins,
+                         const struct bloom_layer *new_layer)
+{
+    uint32_t index = 0;
+    BLOOM_EACH_LAYER(layer, filter) {
+        if (layer->shape.capacity != new_layer->shape.capacity)
+            index += layer->shape.capacity < new_layer->shape.capacity;
+        else if (layer->id != new_layer->id)
+            index += layer->id < new_layer->id;
+        else
+            index += dot_is_before(origins, layer->generation, new_layer->generation);
+    }
+    return index;
+}
+
 /* ---- counts ---- */
 
 void bloom_summary_of(const struct slab *slab, const struct bloom_layer *layer, struct bloom_summary *summary)

@@ -13,8 +13,8 @@
  *  B1 A cell has one entry, with the generation's dot. So a removal takes whole generations.
  *  B2 All but the first layer only grow, and go with that one (crdt/partition/types/nested.h).
  *  B3 An ID is the layer's number and a checksum of its shape, or 0 for the first. So nodes that scale
- *     concurrently make the same layer, and layers that their arithmetic has made different are not ORed.
- *  B4 Layers are in order of capacity, ID and generation, so all nodes add to the same one.
+ *     one chain (chains.h) make the same layer, and layers that their arithmetic has made different are not ORed.
+ *  B4 Layers are in order of capacity, ID and generation, which is the same on all nodes.
  *
  * The last two are only views, which no walk visits. Snapshots and repairs follow an add with them, in a
  * few bytes. Sending its blocks again would cost kilobytes, and sending its layer again would make all the
@@ -57,6 +57,10 @@ static inline struct slice bloom_name_bytes(const struct bloom_name *name, size_
 
 #define BLOOM_ID_SHIFT 16 /* of the number */
 uint32_t bloom_layer_id(uint32_t number, const struct bloom_shape *shape);
+
+/* Where a layer with this shape, generation and ID belongs (B4). */
+uint32_t bloom_index_for(const struct value *filter, const struct origins *origins,
+                         const struct bloom_layer *new_layer);
 
 /* The payload of a layer ends with the counts that it has, in order of node ID. A count is the number of
  * items that a node has added times ORIGIN_NODES, plus its ID. */

@@ -101,21 +101,6 @@ static bool visit_some(const struct nested *n, struct key_cursor *cursor, uint64
 
 /* ---- writing cells ---- */
 
-/* B4 */
-static uint32_t index_for(const struct nested *n, struct bloom_name name, uint64_t capacity)
-{
-    uint32_t index = 0;
-    BLOOM_EACH_LAYER(layer, n->value) {
-        if (layer->shape.capacity != capacity)
-            index += layer->shape.capacity < capacity;
-        else if (layer->id != name.id)
-            index += layer->id < name.id;
-        else
-            index += dot_is_before(n->k->crdt->origins, layer->generation, name.generation);
-    }
-    return index;
-}
-
 /* Returns by how many items it has risen. */
 static uint64_t raise_count(const struct nested *n, struct bloom_layer *layer, uint64_t count)
 {
@@ -135,13 +120,14 @@ static void put_layer(const struct nested *n, struct bloom_name name, struct sli
     uint64_t risen = 0;
     CHECK(bloom_summary_read(payload, &summary));
     if (is_new) {
-        struct bloom_record head = {{summary.base}, index_for(n, name, summary.shape.capacity), BLOOM_MERGED};
+        const struct bloom_layer fresh = {
+            .shape = summary.shape, .generation = name.generation, .id = name.id};
+        struct bloom_record head = {
+            {summary.base}, bloom_index_for(n->value, n->k->crdt->origins, &fresh), BLOOM_MERGED};
         for (uint32_t i = 0; i < summary.writers; i++) head.items += summary.counts[i] / ORIGIN_NODES;
-        layer = bloom_mutate_insert(target_of(n), head, &summary.shape);
+        layer = bloom_mutate_insert_named(target_of(n), head, &fresh);
         n->k->failed |= !layer;
         if (!layer) return;
-        layer->generation = name.generation;
-        layer->id = name.id;
     }
     for (uint32_t i = 0; i < summary.writers; i++) risen += raise_count(n, layer, summary.counts[i]);
     if (risen && !is_new) bloom_mutate_count(target_of(n), index_of(n, layer), layer->items + risen);
@@ -335,9 +321,7 @@ static void capture(struct open_key *k, const struct record *record)
         send_change(k, &change);
     } else if (record->op == RECORD_BLOOM_BITS) {
         send_named(&n, layer, head.offset / BLOCK, BLOOM_NAME_BLOCK);
-    } else if (head.kind == BLOOM_PLAIN && layer == bloom_last_layer(n.value)) {
-        layer->generation = layer[-1].generation;
-        layer->id = bloom_layer_id((layer[-1].id >> BLOOM_ID_SHIFT) + 1, &layer->shape);
+    } else if (head.kind <= BLOOM_MERGED && layer->generation) {
         send_named(&n, layer, 0, BLOOM_NAME_LAYER);
     } else {
         capture_defer(k); /* no command does this, but a replayed record may */
@@ -350,7 +334,7 @@ static bool verify(const struct nested *n)
 {
     BLOOM_EACH_LAYER(layer, n->value) {
         if (!layer->generation || !find_layer(n->value, layer->generation, 0)) return false;
-        if (index_for(n, name_of(layer), layer->shape.capacity) != index_of(n, layer)) return false;
+        if (bloom_index_for(n->value, n->k->crdt->origins, layer) != index_of(n, layer)) return false;
     }
     return true;
 }

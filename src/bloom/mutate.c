@@ -12,13 +12,21 @@ static void emit(struct bloom_target to, enum record_op op, struct bloom_record 
 struct bloom_layer *bloom_mutate_insert(struct bloom_target to, struct bloom_record head,
                                         const struct bloom_shape *shape)
 {
+    return bloom_mutate_insert_named(to, head, &(struct bloom_layer){.shape = *shape});
+}
+
+struct bloom_layer *bloom_mutate_insert_named(struct bloom_target to, struct bloom_record head,
+                                              const struct bloom_layer *like)
+{
     const bool creates = to.entry && !to.entry->item;
     if (creates && entry_create_collection(to.entry, ITEM_BLOOM, sizeof(struct bloom_root)) != VALUE_OK)
         return NULL;
-    struct bloom_layer *layer = bloom_insert_layer(to.filter, head.layer, shape);
+    struct bloom_layer *layer = bloom_insert_layer(to.filter, head.layer, &like->shape);
     if (!layer && creates) entry_take_back(to.entry);
     if (!layer) return NULL;
     layer->items = head.items;
+    layer->generation = like->generation;
+    layer->id = like->id;
     emit(to, RECORD_BLOOM_LAYER, head, TELL_BYTES(layer->shape));
     return layer;
 }

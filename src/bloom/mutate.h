@@ -48,6 +48,9 @@ static inline struct bloom_target bloom_target_of(struct entry *entry)
 /* Creates the entry's key if that is absent. */
 struct bloom_layer *bloom_mutate_insert(struct bloom_target to, struct bloom_record head,
                                         const struct bloom_shape *shape);
+/* The same with the generation and ID of `like`, which are set before the record is emitted. */
+struct bloom_layer *bloom_mutate_insert_named(struct bloom_target to, struct bloom_record head,
+                                              const struct bloom_layer *like);
 void bloom_mutate_remove(struct bloom_target to, uint32_t layer); /* after the last, delete the key */
 void bloom_mutate_count(struct bloom_target to, uint32_t layer, uint64_t items);
 bool bloom_mutate_add(struct bloom_target to, struct bloom_record head, struct slice item,

@@ -1,16 +1,16 @@
 /* The commands that create and change Bloom filters, with RedisBloom's replies. Each checks and reserves its
  * memory first, so one that lacks it changes nothing. Tests: test/blackbox/commands/bloom_test.py. */
+#include "bloom/chains.h"
 #include "bloom/formats.h"
 #include "command/command.h"
 #include "command/memory_room.h"
 #include "store/mutate/build.h"
 
-#define ERROR_RATE_MAX    0.25
-#define CAPACITY_MAX      (INT64_C(1) << 30)
-#define EXPANSION_MAX     32768
-#define SCALED_LAYERS_MAX 1024U
-#define FILTER_BYTES_MAX  (UINT64_C(1) << 32)
-#define UNCHECKED_BYTES   (64U << 10) /* by which a command may pass maxmemory, as any write may */
+#define ERROR_RATE_MAX   0.25
+#define CAPACITY_MAX     (INT64_C(1) << 30)
+#define EXPANSION_MAX    32768
+#define FILTER_BYTES_MAX (UINT64_C(1) << 32)
+#define UNCHECKED_BYTES  (64U << 10) /* by which a command may pass maxmemory, as any write may */
 
 /* ---- memory ---- */
 
@@ -30,7 +30,8 @@ static void count_blocks(struct growth *growth, const struct bloom_shape *shape,
 
 static bool may_scale(struct bloom_shape *shape, uint32_t layers, uint64_t bytes)
 {
-    return layers < SCALED_LAYERS_MAX && bloom_shape_grow(shape) && bytes + shape->bytes <= FILTER_BYTES_MAX;
+    return layers < BLOOM_SCALED_LAYERS_MAX && bloom_shape_grow(shape) &&
+           bytes + shape->bytes <= FILTER_BYTES_MAX;
 }
 
 static uint64_t bytes_of(const struct entry *entry)
@@ -38,16 +39,27 @@ static uint64_t bytes_of(const struct entry *entry)
     return entry->item ? bloom_totals_of(&entry->value).bytes : 0;
 }
 
-/* For so many new items. `shape` is the last layer's, or the first of an absent key. */
-static struct growth growth_for(const struct entry *entry, struct bloom_shape shape, uint64_t items)
+static bool find_next_layer(const struct command_context *ctx, const struct entry *entry,
+                            struct bloom_layer *next, uint32_t *index)
+{
+    return bloom_next_layer(entry, ctx->obeys, next, index) &&
+           bytes_of(entry) + next->shape.bytes <= FILTER_BYTES_MAX;
+}
+
+/* For so many new items. `shape` is the first of an absent key. */
+static struct growth growth_for(const struct command_context *ctx, const struct entry *entry,
+                                struct bloom_shape shape, uint64_t items)
 {
     struct growth growth = {0};
     uint32_t layers = entry->item ? bloom_layer_count(&entry->value) : 0;
     if (entry->item) {
-        const struct bloom_layer *last = bloom_last_layer(&entry->value);
-        const uint64_t room = last->items < shape.capacity ? shape.capacity - last->items : 0;
-        count_blocks(&growth, &shape, last->absent_blocks, items);
-        if (items <= room || !may_scale(&shape, layers, bytes_of(entry))) return growth;
+        const struct bloom_layer *open = bloom_open_layer(entry, ctx->obeys);
+        const uint64_t room =
+            open && open->items < open->shape.capacity ? open->shape.capacity - open->items : 0;
+        struct bloom_layer next;
+        if (open) count_blocks(&growth, &open->shape, open->absent_blocks, items);
+        if (items <= room || !find_next_layer(ctx, entry, &next, &(uint32_t){0})) return growth;
+        shape = next.shape;
         items -= room;
     }
     do {
@@ -105,8 +117,7 @@ static struct bloom_shape default_shape(const struct config *config)
 static bool prepare(struct command_context *ctx, struct entry *entry, struct bloom_shape shape,
                     uint64_t items)
 {
-    if (entry->item)
-        return reserve(ctx, entry, growth_for(entry, bloom_last_layer(&entry->value)->shape, items));
+    if (entry->item) return reserve(ctx, entry, growth_for(ctx, entry, shape, items));
     if (!shape.expansion) shape.options |= BLOOM_NONSCALING;
     if (shape.options & BLOOM_MURMUR) {
         if (shape.error > ERROR_RATE_MAX) shape.error = ERROR_RATE_MAX;
@@ -114,43 +125,56 @@ static bool prepare(struct command_context *ctx, struct entry *entry, struct blo
     }
     if (!bloom_shape_compute(&shape))
         return refuse(ctx, "ERR could not create filter: a layer may have at most 2 GiB");
-    if (!reserve(ctx, entry, growth_for(entry, shape, items))) return false;
+    if (!reserve(ctx, entry, growth_for(ctx, entry, shape, items))) return false;
     CHECK(bloom_mutate_insert(bloom_target_of(entry), (struct bloom_record){.kind = BLOOM_MERGED}, &shape));
     entry_notify(entry, CONFIG_EVENT_GENERIC, "bloom.reserve");
     return true;
 }
 
-static bool scale(struct command_context *ctx, struct entry *entry)
+/* Returns the new layer. NULL: it has replied. */
+static struct bloom_layer *scale(struct command_context *ctx, struct entry *entry)
 {
-    const struct bloom_record head = {{0}, bloom_layer_count(&entry->value), BLOOM_PLAIN};
-    struct bloom_shape shape = bloom_last_layer(&entry->value)->shape;
-    if (shape.options & BLOOM_NONSCALING) return refuse(ctx, "ERR non scaling filter is full");
-    if (!may_scale(&shape, head.layer, bytes_of(entry)))
-        return refuse(ctx, "ERR problem inserting into filter: it has reached its maximum size");
-    if (!ctx->env->reserved && !prepare(ctx, entry, shape, 1)) return false;
-    CHECK(bloom_mutate_insert(bloom_target_of(entry), head, &shape));
-    return true;
+    struct bloom_record head = {0};
+    struct bloom_layer next;
+    if (!find_next_layer(ctx, entry, &next, &head.layer)) {
+        refuse(ctx, bloom_last_layer(&entry->value)->shape.options & BLOOM_NONSCALING
+                        ? "ERR non scaling filter is full"
+                        : "ERR problem inserting into filter: it has reached its maximum size");
+        return NULL;
+    }
+    if (!ctx->env->reserved && !prepare(ctx, entry, next.shape, 1)) return NULL;
+    head.kind = head.layer == bloom_layer_count(&entry->value) ? BLOOM_PLAIN : BLOOM_MERGED;
+    CHECK(bloom_mutate_insert_named(bloom_target_of(entry), head, &next));
+    return bloom_layers(&entry->value) + head.layer;
+}
+
+/* The open layer hashes like the last one. False: it has replied. */
+static bool add_to(struct command_context *ctx, struct entry *entry, const struct bloom_layer *layer,
+                   struct slice item, struct bloom_hash hash)
+{
+    const bool is_last = layer == bloom_last_layer(&entry->value);
+    const struct bloom_record head = {{layer->items + 1},
+                                      (uint32_t)(layer - bloom_layers(&entry->value)),
+                                      is_last ? BLOOM_PLAIN : BLOOM_MERGED};
+    if (bloom_mutate_add(bloom_target_of(entry), head, item, hash)) return true;
+    command_out_of_memory(ctx);
+    return false;
 }
 
 /* Replies. False: with an error. */
 static bool add_item(struct command_context *ctx, struct entry *entry, struct slice item, bool *has_added)
 {
-    const struct value *filter = &entry->value;
     struct bloom_hash hash;
-    const bool is_new = !bloom_has(filter, item, &hash);
-    const bool is_full = is_new && bloom_layer_is_full(bloom_last_layer(filter));
+    const bool is_new = !bloom_has(&entry->value, item, &hash);
+    const struct bloom_layer *layer = is_new ? bloom_open_layer(entry, ctx->obeys) : NULL;
+    const bool is_full = is_new && (!layer || bloom_layer_is_full(layer));
     /* RedisBloom also passes on the commands that it has refused for a full filter. */
-    if (is_full && ctx->obeys && bloom_last_layer(filter)->shape.options & BLOOM_NONSCALING) {
+    if (is_full && ctx->obeys && layer->shape.options & BLOOM_NONSCALING) {
         reply_bool(ctx->reply, false);
         return true;
     }
-    if (is_full && !scale(ctx, entry)) return false;
-    const struct bloom_record head = {
-        {bloom_last_layer(filter)->items + 1}, bloom_layer_count(filter) - 1, BLOOM_PLAIN};
-    if (is_new && !bloom_mutate_add(bloom_target_of(entry), head, item, hash)) {
-        command_out_of_memory(ctx);
-        return false;
-    }
+    if (is_full) layer = scale(ctx, entry);
+    if (is_new && (!layer || !add_to(ctx, entry, layer, item, hash))) return false;
     *has_added |= is_new;
     reply_bool(ctx->reply, is_new);
     return true;

@@ -324,6 +324,36 @@ static void test_a_removal_takes_the_generations_that_it_has_seen(void **state)
     world_end();
 }
 
+/* The percentage of absent items that a filter of 1% finds, after three nodes have filled it during a split. */
+static double rate_after_a_split(const char *creation)
+{
+    enum { EACH = 1500, ASKED = 4000 };
+    int found = 0;
+    begin_story(creation);
+    world.skips_verify = true;
+    deliver_all();
+    for (int i = 0; i < 3 * EACH; i++) run(&world.nodes[i % 3], "BF.ADD k %d", i);
+    repair_all();
+    for (int i = 0; i < 3 * EACH + ASKED; i++) {
+        run(B, "BF.EXISTS k %d", i);
+        assert_true(i >= 3 * EACH || word_is(answer.words[0], "1"));
+        found += i >= 3 * EACH && word_is(answer.words[0], "1");
+    }
+    world_end();
+    return 100.0 * found / ASKED;
+}
+
+static void play_split(uint64_t seed)
+{
+    assert_true(rate_after_a_split(seed % 2 ? "BF.ADD k first" : "BF.RESERVE k 0.01 1500") < 3.5);
+}
+
+static void test_each_writer_adds_at_most_the_error_rate(void **state)
+{
+    play_split(0);
+    play_split(1);
+}
+
 static void test_an_expired_filter_begins_empty(void **state)
 {
     begin_story("BF.ADD k old");
@@ -466,6 +496,7 @@ static void test_damaged_changes_are_refused_or_harmless(void **state)
 static void test_histories_catch_each_mutant(void **state)
 {
     assert_false(seeds_fail(NULL, play_merges, 1, 5));
+    assert_true(seeds_fail("bloom_writers_share_layers", play_split, 0, 1));
     assert_true(seeds_fail("bloom_block_replaces", play_merges, 1, 90));
     assert_true(seeds_fail("bloom_count_not_merged", play_merges, 1, 90));
 }
@@ -480,6 +511,7 @@ int main(void)
         world_test(test_a_snapshot_without_dots_follows_merges),
         world_test(test_an_evicted_filter_returns_whole),
         world_test(test_a_removal_takes_the_generations_that_it_has_seen),
+        world_test(test_each_writer_adds_at_most_the_error_rate),
         world_test(test_an_expired_filter_begins_empty),
         world_test(test_items_that_were_counted_twice_do_not_fill_a_layer),
         link_test(test_a_repair_of_a_large_filter_sends_few_blocks),
