@@ -298,7 +298,7 @@ void cluster_tell(struct cluster_thread *t, struct membership_event event)
     event.writers = roster_writers(t);
     event.awaited_source = t->repair.route && !t->repair.link ? t->repair.route->node : 0;
     event.far = t->distances.far;
-    event.hinted = t->gateways.hinted;
+    event.hinted = gateway_find_hinted(t);
     event.barred_sources = t->gateways.barred;
     event.relays = t->gateways.relays;
     const struct membership_effects effects = membership_step(t->membership, &event);

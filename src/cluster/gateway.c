@@ -12,7 +12,7 @@ bool gateway_expects_link(const struct cluster_link *link, const struct replog *
 }
 
 /* A witness often reaches both sides of a split, which says nothing about the line between them. */
-static uint64_t find_hinted(const struct cluster_thread *t)
+uint64_t gateway_find_hinted(const struct cluster_thread *t)
 {
     uint64_t hinted = 0;
     for (const struct cluster_link *link = t->links; link; link = link->next)
@@ -101,7 +101,7 @@ static void heed_neighbour(struct cluster_thread *t, const struct cluster_link *
 
 static void update(struct cluster_thread *t)
 {
-    t->gateways = (struct gateways){.notice = t->gateways.notice, .hinted = find_hinted(t)};
+    t->gateways = (struct gateways){.notice = t->gateways.notice};
     update_notice(t);
     if (!t->distances.far || t->status->state < MEMBERSHIP_SEEKING || bitmap_is_empty(&t->spread.takes))
         return;

@@ -28,14 +28,15 @@ struct gateway_notice {
 
 struct gateways {
     struct gateway_notice notice;
-    uint64_t hinted;              /* nodes to which a peer has a link */
     uint64_t barred;              /* far nodes from which this one must not repair now */
     uint8_t relays[ORIGIN_NODES]; /* the node through which this one should follow it; 0: none */
 };
 
 struct cluster_link;
+struct cluster_thread;
 struct replog;
 
+uint64_t gateway_find_hinted(const struct cluster_thread *t); /* the nodes to which a peer has a link */
 /* Does this far peer have a link to that far origin, which this node has yet to dial? */
 bool gateway_expects_link(const struct cluster_link *link, const struct replog *log);
 
