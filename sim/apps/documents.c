@@ -7,7 +7,8 @@
  *
  * The oracles:
  *  - `document`: a node shows the newest document that it has seen created. That has exactly the increments,
- *    members, elements and pieces that went into this one and were not removed. Any two of them have one order
+ *    members, elements and pieces that went into it and were not removed; if NX has made it, also those of
+ *    concurrent creations by NX. Any two of them have one order
  *    everywhere, in which an appended one stands behind all that its node had seen.
  *  - `filter`: a node that has seen an item added finds it, even if several nodes have created the filter.
  *  - `once`: an acknowledged addition has run, and none runs twice.
@@ -50,12 +51,13 @@ struct write {
     enum write_kind kind;
     bool has_run, has_effect;
     bool is_inserted, is_evicted;
+    bool unites;        /* a creation by NX, with its mark */
     bool starts_afresh; /* an item that has begun a new filter after its node had evicted one */
-    int start;         /* whose time in `seen` is its dot */
-    uint64_t origin;   /* of that dot */
-    struct seen *seen; /* by its node, just after it */
-    uint32_t document; /* the creation that it went into */
-    uint32_t removed;  /* an ID; 0: all members in `seen` */
+    int start;          /* whose time in `seen` is its dot */
+    uint64_t origin;    /* of that dot */
+    struct seen *seen;  /* by its node, just after it */
+    uint32_t document;  /* the creation that it went into */
+    uint32_t removed;   /* an ID; 0: all members in `seen` */
     uint8_t precedes[WRITES_MAX / 8];
 };
 
@@ -194,13 +196,36 @@ static uint32_t find_newest_creation(const struct look *look)
     return newest;
 }
 
+static bool may_unite(const struct look *look, uint32_t document, uint32_t other)
+{
+    return document == other || (look->all->writes[document].unites && look->all->writes[other].unites);
+}
+
+static bool is_replaced(const struct look *look, const struct write *creation)
+{
+    for (uint32_t id = look->key->first_id; id <= look->all->last_id; id++) {
+        const struct write *write = &look->all->writes[id];
+        if (write != creation && write->key == look->key && write->kind == CREATION &&
+            has_seen(&look->seen, write) && has_seen(write->seen, creation))
+            return true;
+    }
+    return false;
+}
+
 static void find_live(const struct look *look, bool is_live[WRITES_MAX])
 {
     const struct write *writes = look->all->writes;
+    bool shows[WRITES_MAX] = {0}; /* by creation */
+    for (uint32_t id = look->key->first_id; id <= look->all->last_id; id++)
+        shows[id] =
+            id == look->document || (writes[id].key == look->key && may_unite(look, id, look->document) &&
+                                     !is_replaced(look, &writes[id]));
     for (uint32_t id = look->key->first_id; id <= look->all->last_id; id++) {
         const struct write *write = &writes[id];
-        if (write->document != look->document || !has_seen(&look->seen, write)) continue;
-        is_live[id] = write->kind != REMOVAL && write->kind != CREATION;
+        if (write->key != look->key || !may_unite(look, write->document, look->document) ||
+            !has_seen(&look->seen, write))
+            continue;
+        is_live[id] = write->kind != REMOVAL && write->kind != CREATION && shows[write->document];
         if (write->kind != REMOVAL) continue;
         is_live[write->removed] = false;
         for (uint32_t other = 1; !write->removed && other < id; other++)
@@ -347,7 +372,8 @@ static void check_saved_parts(const struct look *look)
     find_live(&latest, is_never_removed);
     find_live(look, may_show);
     for (uint32_t id = look->key->first_id; id <= look->all->last_id; id++)
-        may_show[id] |= writes[id].document == look->document && !has_seen(&look->seen, &writes[id]);
+        may_show[id] |= writes[id].key == look->key && may_unite(look, writes[id].document, look->document) &&
+                        !has_seen(&look->seen, &writes[id]);
     for (enum write_kind kind = MEMBER; kind <= PIECE; kind++) check_sequence(look, kind, may_show);
     for (uint32_t id = look->key->first_id; id <= look->all->last_id; id++) {
         if (!may_show[id] || !is_never_removed[id]) continue;
@@ -473,7 +499,10 @@ static void note_document_command(const struct look *look, const struct executed
     } else if (!is_command(x, "JSON.GET")) {
         uint32_t id = 0;
         for (int i = x->argc - 1; !id; i--) id = first_number(x->argv[i]);
-        note_write(look, id, !slice_begins(x->reply, "$-1"))->is_inserted = is_command(x, "JSON.ARRINSERT");
+        struct write *write = note_write(look, id, !slice_begins(x->reply, "$-1"));
+        write->is_inserted = is_command(x, "JSON.ARRINSERT");
+        write->unites =
+            slice_is_word(x->argv[x->argc - 1], "NX") && look->process->node->cluster->crdt.marks_writes;
     }
 }
 

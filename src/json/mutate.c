@@ -137,6 +137,8 @@ int json_mutate(struct entry *entry, const struct json_edit *edit)
     if (edit->verb == JSON_REMOVE && edit->count == 0) return VALUE_OK;
     if (edit->verb == JSON_SET && edit->location.depth == 0) {
         if (json_replace_document(entry, edit->text) != VALUE_OK) return VALUE_NO_MEMORY;
+        const struct store_peers *peers = partition_peers(entry->partition);
+        if (edit->creates && peers && peers->creates) peers->creates(peers->context, entry);
         json_emit(entry, edit);
         return VALUE_OK;
     }

@@ -80,6 +80,8 @@ struct store_peers {
                     uint8_t db); /* before a database is emptied */
     /* An edit in the type's own form is about to happen. True: the merge has carried it out. */
     bool (*edits)(void *context, struct entry *entry, const void *edit);
+    /* The next record is of a write that would not have replaced the key. */
+    void (*creates)(void *context, const struct entry *entry);
 };
 
 /* A command of Redis that does to the same data what many records tell, or a long one. */

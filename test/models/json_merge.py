@@ -18,14 +18,15 @@ Position = tuple[int, ...]  # sorts by itself, and ends with the dot that made i
 Name = tuple[Any, ...]  # of a cell: the parent's name, the parent's dot, and a member name, position or origin
 Path = tuple[Any, ...]  # what a client names: "$", then member names and indexes
 Command = tuple[str, Path, Any]  # a verb of run_alone(); a path, where "*" is every child; an argument
-Mark = tuple[Dot, Position, tuple[Any, ...]]  # beside a value: its dot, its place, its base with sums or pieces
+Mark = tuple[Dot, Position, tuple[Any, ...], bool]  # beside a value: dot, place, base with sums or pieces, is_creation
 HEAD, LITERAL, TAIL = 0, 1, 2  # how a position begins
 POSITION_MAX = 9  # numbers in a position; few, so that histories reach the limit
 NOTHING = object()
 MUTANTS = ("names_without_dots", "overwrite_moves_member", "write_revives_element", "one_sum_for_all",
            "positions_without_origin", "removes_unseen", "applies_too_early", "keeps_orphans", "keeps_losers",
            "compacts_too_early", "trusts_every_report", "forgets_gaps", "one_piece_for_each_origin",
-           "pieces_by_origin", "sum_forgets_float", "stops_at_first_match")
+           "pieces_by_origin", "sum_forgets_float", "stops_at_first_match", "creations_replace",
+           "compacts_creations", "all_initial_elements", "removes_in_one_creation", "older_set_beats_del")
 STORY_MUTANTS = ("merge_sets_whole", "trim_sets_whole", "multiply_adds", "never_renews")  # wrong choices of changes
 mutant = ""
 CLIMATES = ("streams", "repairs", "old disks", "chaos")  # in chaos, old disks return and compaction does not wait
@@ -36,6 +37,7 @@ class Entry(NamedTuple):
     dot: Dot
     value: Any  # a scalar, the type `dict` or `list`, or NOTHING for the entry that says that an element exists
     place: Position = ()  # among its siblings
+    is_creation: bool = False  # by NX or a merge patch, or a member that came with such a write
 
     def inside(self) -> Name:
         """Whatever is inside a value is named after the write that made it, so two writes never mix."""
@@ -45,8 +47,10 @@ class Entry(NamedTuple):
 class State(NamedTuple):
     entries: frozenset[Entry]
     seen: Vector
+    deleted: Dot = (0, 0)  # the newest DEL of the key, until it is stable
 
 
+Union = list[Entry]  # the writes that show as one value, the oldest first
 TOP = Entry((), (0, 0), dict)  # an object whose only member, "$", is the document
 
 
@@ -58,8 +62,10 @@ def dominates(seen: Vector, other: Vector) -> bool:
     return all(covers(seen, (time, origin)) for origin, time in other.items())
 
 
-def prune(entries: set[Entry]) -> frozenset[Entry]:
-    """The one new rule: an entry goes with the value that it is inside. As in a list, it also needs its element."""
+def prune(entries: set[Entry], deleted: Dot) -> frozenset[Entry]:
+    """An entry goes with the value that it is inside. As in a list, it also needs its element. A document goes with a
+    later DEL."""
+    entries = {e for e in entries if e.name != (*TOP.inside(), "$") or e.dot > deleted or mutant == "older_set_beats_del"}
     elements = {e.name for e in entries if e.value is NOTHING}
     parents, kept = {TOP.inside()}, set()
     for e in sorted(entries, key=lambda e: len(e.name)):
@@ -78,29 +84,66 @@ def join(mine: State, theirs: State, scope: Name = ()) -> State:
             if e.name[:len(scope)] == scope and (is_greedy or covers(theirs.seen, e.dot))}
     new = {e for e in theirs.entries if not covers(mine.seen, e.dot)}
     seen = {origin: max(mine.seen.get(origin, 0), theirs.seen.get(origin, 0)) for origin in mine.seen | theirs.seen}
-    return State(prune(new | (mine.entries - gone)), seen)
+    deleted = max(mine.deleted, theirs.deleted)
+    return State(prune(new | (mine.entries - gone), deleted), seen, deleted)
+
+
+def kind(value: Any) -> Any:
+    return value if value in (dict, list) else {int: int, float: int, str: str}.get(type(value))
+
+
+def unites(one: Any, other: Any) -> bool:
+    return one is other or (one.is_creation and other.is_creation and mutant != "creations_replace" and
+                            kind(one.value) is not None and kind(one.value) == kind(other.value))
+
+
+def is_initial(place: Position) -> bool:
+    return len(place) == 4 and place[0] == LITERAL
+
+
+def slots(state: State, parent: Union) -> list[list[Union]]:
+    """The rivals in each slot, the winner last. Of an array's initial elements only the newest creation's count."""
+    homes, found = {e.inside(): e for e in parent}, dict[Any, list[Entry]]()
+    for e in sorted((e for e in state.entries if e.name[:-1] in homes and e.value is not NOTHING), key=lambda e: e.dot):
+        is_dormant = parent[-1].value is list and is_initial(e.place) and homes[e.name[:-1]] != parent[-1]
+        if not is_dormant or mutant == "all_initial_elements":
+            found.setdefault(e.name[-1] if parent[-1].value is dict else e.name, []).append(e)
+    return [[union for e in rivals if (union := [r for r in rivals if unites(e, r)])[-1] is e]
+            for rivals in found.values()]
+
+
+def spent(state: State, stable: Vector, parent: Union) -> Iterator[Entry]:
+    for rivals in slots(state, parent):
+        for at, union in enumerate(rivals):
+            if any(covers(stable, newer[-1].dot) for newer in rivals[at + 1:]):
+                yield from (e for e in union if covers(stable, e.dot))
+            if mutant == "compacts_creations" and covers(stable, union[-1].dot):
+                yield from (e for e in union[:-1] if covers(stable, e.dot))
+            yield from spent(state, stable, union)
 
 
 def compact(state: State, stable: Vector) -> State:
     """Drops a write that has lost, once all members have seen both it and a newer one."""
-    ripe = [e for e in state.entries if e.value is not NOTHING and covers(stable, e.dot) and mutant != "keeps_losers"]
-    newest = {e.name: e for e in sorted(ripe, key=lambda e: e.dot)}
-    return State(prune(set(state.entries) - {e for e in ripe if newest[e.name] != e}), state.seen)
+    gone = set() if mutant == "keeps_losers" else set(spent(state, stable, [TOP]))
+    return State(prune(set(state.entries) - gone, state.deleted), state.seen,
+                 (0, 0) if covers(stable, state.deleted) else state.deleted)
 
 
-def children(state: State, parent: Entry) -> list[Entry]:
-    """The newest write of each cell inside `parent`, in order. A number has sums, and a string pieces."""
-    inside = parent.inside()
-    found = sorted((e for e in state.entries if e.name[:-1] == inside and e.value is not NOTHING), key=lambda e: e.dot)
-    return sorted({e.name: e for e in found}.values(), key=lambda e: e.place)
+def children(state: State, parent: Union) -> list[Union]:
+    """What shows inside `parent`, in order. A number has sums, and a string pieces."""
+    return sorted((rivals[-1] for rivals in slots(state, parent)), key=lambda union: union[-1].place)
 
 
-def show(state: State, entry: Entry = TOP) -> Any:
-    if entry.value is dict:
-        return {e.name[-1]: show(state, e) for e in children(state, entry)}
-    if entry.value is list:
-        return [show(state, e) for e in children(state, entry)]
-    return reduce(add, (e.value for e in children(state, entry)), entry.value)
+def show(state: State, union: Union = [TOP]) -> Any:
+    if union[-1].value is dict:
+        return {child[-1].name[-1]: show(state, child) for child in children(state, union)}
+    if union[-1].value is list:
+        return [show(state, child) for child in children(state, union)]
+    return reduce(add, (child[-1].value for child in children(state, union)), union[-1].value)
+
+
+def has_unions(state: State, parent: Union = [TOP]) -> bool:
+    return any(len(union) > 1 or has_unions(state, union) for union in children(state, parent))
 
 
 def part(value: Any, dot: Dot) -> tuple[Any, Position]:
@@ -117,9 +160,9 @@ def items(value: Any) -> Iterable[tuple[Any, Any]]:
 
 def unpack(name: Name, value: Any, marks: dict[Path, Mark], mark: Mark, path: Path = ()) -> Iterator[Entry]:
     """The entries of a value. One without a mark has its parent's dot, and the place behind its neighbour's."""
-    (dot, place, edited), ordinal = mark, 0
+    (dot, place, edited, is_creation), ordinal = mark, 0
     own, *parts = edited or (value,)
-    entry = Entry(name, dot, type(value) if isinstance(value, (dict, list)) else own, place)
+    entry = Entry(name, dot, type(value) if isinstance(value, (dict, list)) else own, place, is_creation)
     yield entry
     for last, added in parts:
         cell, rank = part(own, last)
@@ -127,7 +170,8 @@ def unpack(name: Name, value: Any, marks: dict[Path, Mark], mark: Mark, path: Pa
     if isinstance(name[-1], tuple):
         yield Entry(name, (abs(place[-2]), abs(place[-1])), NOTHING)
     for key, child in items(value):
-        _, place, _ = mark = marks.get((*path, key), (dot, (LITERAL, ordinal, *dot), ()))
+        inherits = is_creation and isinstance(value, dict)
+        _, place, _, _ = mark = marks.get((*path, key), (dot, (LITERAL, ordinal, *dot), (), inherits))
         ordinal = place[1] + 1 if place[0] == LITERAL else ordinal
         yield from unpack((*entry.inside(), key if isinstance(key, str) else place), child, marks, mark, (*path, key))
 
@@ -135,11 +179,11 @@ def unpack(name: Name, value: Any, marks: dict[Path, Mark], mark: Mark, path: Pa
 def pack(state: State, parent: Entry = TOP, path: Path = ()) -> dict[Path, Mark]:
     """What a node stores beside the plain document: marks on the values that do not follow from their parent."""
     marks, ordinal = {}, 0
-    for index, e in enumerate(children(state, parent) if parent.value in (dict, list) else []):
+    for index, (*_, e) in enumerate(children(state, [parent]) if parent.value in (dict, list) else []):
         here = (*path, e.name[-1] if parent.value is dict else index)
-        parts = [] if e.value in (dict, list) else [(p.dot, p.value) for p in children(state, e)]
+        parts = [] if e.value in (dict, list) else [(p.dot, p.value) for *_, p in children(state, [e])]
         if e.dot != parent.dot or parts or (e.place != (LITERAL, ordinal, *parent.dot) and mutant != "forgets_gaps"):
-            marks[here] = e.dot, e.place, (e.value, *parts) if parts else ()
+            marks[here] = e.dot, e.place, (e.value, *parts) if parts else (), e.is_creation
         ordinal = e.place[1] + 1 if e.place[0] == LITERAL else ordinal
         marks |= pack(state, e, here)
     return marks
@@ -152,13 +196,18 @@ class Change(NamedTuple):
     name: Name
     value: Any = NOTHING
     place: Position = ()
+    is_creation: bool = False
+    also: tuple[Name, ...] = ()  # the same name in the other creations that show with this one
 
 
 def apply(state: State, c: Change) -> State:
     if covers(state.seen, c.dot) or not (dominates(state.seen, c.context) or mutant == "applies_too_early"):
         return state  # it is known, or has to wait for what it had seen
-    entries = () if c.value is NOTHING else unpack(c.name, c.value, {}, (c.dot, c.place, ()))
-    return join(state, State(frozenset(entries), c.context | {c.dot[1]: c.dot[0]}), c.name)
+    entries = () if c.value is NOTHING else unpack(c.name, c.value, {}, (c.dot, c.place, (), c.is_creation))
+    for name in () if mutant == "removes_in_one_creation" else c.also:
+        state = join(state, State(frozenset(), c.context), name)
+    deleted = c.dot if c.value is NOTHING and c.name == (*TOP.inside(), "$") else (0, 0)
+    return join(state, State(frozenset(entries), c.context | {c.dot[1]: c.dot[0]}, deleted), c.name)
 
 
 def position(places: list[Position], index: int, dot: Dot) -> Position:
@@ -172,25 +221,29 @@ def position(places: list[Position], index: int, dot: Dot) -> Position:
 
 def capture(state: State, dot: Dot, command: Command) -> Change:
     verb, path, argument = command
-    parent = target = TOP
+    parents = targets = [TOP]
     for key in path:
-        parent, siblings = target, children(state, target)
-        target = next((e for i, e in enumerate(siblings) if key in (i, e.name[-1])), TOP)
+        parents, siblings = targets, children(state, targets)
+        targets = next((u for i, u in enumerate(siblings) if key in (i, u[-1].name[-1])), [TOP])
+    parent, target = parents[-1], targets[-1]
     if verb == "insert":
-        place = position([e.place for e in siblings], path[-1], dot)
+        place = position([u[-1].place for u in siblings], path[-1], dot)
         return Change(dot, state.seen, (*parent.inside(), place), argument, place)
     if verb in ("incr", "append"):
         cell, place = part(argument, dot)
         if verb == "incr":
-            argument += sum(e.value for e in children(state, target) if e.name[-1] == cell)
+            argument += sum(e.value for *_, e in children(state, [target]) if e.name[-1] == cell)
             if mutant == "sum_forgets_float" and argument == int(argument):
                 argument = int(argument)
         return Change(dot, state.seen, (*target.inside(), cell), argument, place)
-    if verb != "set":
-        return Change(dot, state.seen, target.name if verb == "del" else target.inside())
-    if target is TOP or (mutant == "overwrite_moves_member" and parent.value is dict):
-        return Change(dot, state.seen, (*parent.inside(), path[-1]), argument, (TAIL, *dot))
-    return Change(dot, state.seen, target.name, argument, target.place)
+    if verb == "clear":
+        first, *names = [(*e.inside(), u[-1].name[-1]) for u in children(state, targets) for e in targets] or [(0,)]
+        return Change(dot, state.seen, first, also=tuple(names))
+    also = tuple((*e.inside(), path[-1]) for e in parents if parent.value is dict)
+    if target is TOP or (mutant == "overwrite_moves_member" and parent.value is dict and verb == "set"):
+        value = NOTHING if verb == "del" else argument
+        return Change(dot, state.seen, (*parent.inside(), path[-1]), value, (TAIL, *dot), verb == "create")
+    return Change(dot, state.seen, target.name, NOTHING if verb == "del" else argument, target.place, also=also)
 
 
 def value_at(value: Any, path: Path) -> Any:
@@ -199,6 +252,8 @@ def value_at(value: Any, path: Path) -> Any:
 
 def fits(verb: str, value: Any) -> bool:
     """A path with several matches skips those of another kind."""
+    if verb == "create":
+        return value is NOTHING
     kinds = {"incr": (int, float), "multiply": (int, float), "append": (str,), "toggle": (bool,), "pop": (list,),
              "trim": (list,), "clear": (dict, list)}
     return verb not in kinds or type(value) in kinds[verb]
@@ -228,7 +283,7 @@ def split(top: Any, verb: str, path: Path, argument: Any) -> Iterator[Command]:
             if patch is not None or key in old:
                 yield from split(top, "del" if patch is None else "merge", (*path, key), patch)
     elif verb == "merge":
-        yield "set", path, patched(old, argument)
+        yield "create" if old is NOTHING else "set", path, patched(old, argument)
     elif verb == "toggle":
         yield "set", path, not old
     elif verb == "multiply":
@@ -251,11 +306,12 @@ def run_alone(parent: Any, verb: str, path: Path, argument: Any) -> Any:
     elif path[1:]:
         run_alone(old, verb, path[1:], argument)
     elif verb == "del":
-        del parent[key]
+        parent.pop(key, None) if isinstance(parent, dict) else parent.pop(key)
     elif verb == "insert":
         parent.insert(key, argument)
     elif fits(verb, old):
-        parent[key] = {"set": lambda: argument, "incr": lambda: old + argument, "append": lambda: old + argument,
+        parent[key] = {"set": lambda: argument, "create": lambda: argument,
+                       "incr": lambda: old + argument, "append": lambda: old + argument,
                        "multiply": lambda: old * argument, "toggle": lambda: not old, "clear": lambda: type(old)(),
                        "merge": lambda: patched(old, argument), "pop": lambda: old[:-1],
                        "trim": lambda: old[argument[0]:argument[1] + 1]}[verb]()
@@ -268,47 +324,73 @@ class Written:
     dot: Dot
     plain: Any
     rank: Position = ()
+    is_creation: bool = False
     slots: dict[Any, list["Written"]] = field(default_factory=dict)
     ends: list[Dot] = field(default_factory=list)  # the commands that replaced or removed it
     pops: list[tuple[Any, Dot]] = field(default_factory=list)
     additions: list[tuple[Dot, Any]] = field(default_factory=list)  # to a number or string
+    deletions: list[Dot] = field(default_factory=list)  # of the key
 
     def __post_init__(self) -> None:
         for i, (key, child) in enumerate(items(self.plain)):
-            self.slots[key] = [Written(self.dot, child, (LITERAL, i, *self.dot))]
+            self.slots[key] = [Written(self.dot, child, (LITERAL, i, *self.dot), self.is_creation and key != i)]
 
-    def winners(self, seen: Vector) -> list[tuple[Any, "Written"]]:
-        popped = [slot for slot, dot in self.pops if covers(seen, dot)]
-        live = {slot: [w for w in writes if covers(seen, w.dot) and not any(covers(seen, end) for end in w.ends)]
-                for slot, writes in self.slots.items() if slot not in popped}
-        return sorted(((s, max(ws, key=lambda w: w.dot)) for s, ws in live.items() if ws), key=lambda p: p[1].rank)
+    def is_like(self, other: "Written") -> bool:
+        types = {float if type(w.plain) is int else type(w.plain) for w in (self, other)}
+        return self is other or (self.is_creation and other.is_creation and types in ({dict}, {list}, {float}, {str}))
 
-    def read(self, seen: Vector) -> Any:
-        found, plain = {slot: w.read(seen) for slot, w in self.winners(seen)}, self.plain
-        if self.additions:
-            return reduce(add, (added for dot, added in sorted(self.additions) if covers(seen, dot)), plain)
-        return found if isinstance(plain, dict) else [*found.values()] if isinstance(plain, list) else plain
+    def live(self, slot: Any, seen: Vector) -> list["Written"]:
+        deleted = max([(0, 0), *(dot for dot in self.deletions if covers(seen, dot))])
+        is_popped = any(popped == slot and covers(seen, dot) for popped, dot in self.pops)
+        return [w for w in self.slots.get(slot, []) if covers(seen, w.dot) and w.dot > deleted and not is_popped and
+                not any(covers(seen, end) for end in w.ends)]
 
-    def record(self, command: Command, dot: Dot, seen: Vector, place: Position) -> None:
-        verb, (key, *rest), argument = command
-        winners = self.winners(seen)
-        if verb == "insert" and not rest:
-            self.slots[dot] = [Written(dot, argument, place)]
-            return
-        slot = key if isinstance(self.plain, dict) else winners[key][0]
-        old = dict(winners).get(slot)
-        if old and rest:
-            old.record((verb, tuple(rest), argument), dot, seen, place)
-        elif old and verb in ("incr", "append"):
-            old.additions.append((dot, argument))
-        else:
-            holder, slots = (old, [s for s, _ in old.winners(seen)]) if old and verb == "clear" else (self, [slot])
-            for w in (w for s in slots for w in holder.slots.get(s, []) if covers(seen, w.dot)):
-                w.ends.append(dot)
-            if verb == "set":
-                self.slots.setdefault(slot, []).append(Written(dot, argument, old.rank if old else (TAIL, *dot)))
-            elif isinstance(holder.plain, list):
-                holder.pops += [(s, dot) for s in slots]
+
+def winners(value: list[Written], seen: Vector) -> list[tuple[Any, list[Written]]]:
+    """Each slot, with the writes that show there."""
+    found = []
+    for slot in {slot for w in value for slot in (w.slots if w is value[-1] else set(w.slots) - set(range(9)))}:
+        homes = value[-1:] if isinstance(slot, int) else value
+        rivals = sorted((r for w in homes for r in w.live(slot, seen)), key=lambda r: r.dot)
+        found += [(slot, [r for r in rivals if r.is_like(rivals[-1])])] if rivals else []
+    return sorted(found, key=lambda pair: pair[1][-1].rank)
+
+
+def read(value: list[Written], seen: Vector) -> Any:
+    found, plain = {slot: read(child, seen) for slot, child in winners(value, seen)}, value[-1].plain
+    if isinstance(plain, (dict, list)):
+        return found if isinstance(plain, dict) else [*found.values()]
+    return reduce(add, (added for dot, added in sorted(a for w in value for a in w.additions) if covers(seen, dot)), plain)
+
+
+def end_slot(value: list[Written], slot: Any, dot: Dot, seen: Vector, pops: bool) -> None:
+    for home in value[-1:] if isinstance(slot, int) else value:
+        for w in home.live(slot, seen):
+            w.ends.append(dot)
+        home.pops += [(slot, dot)] if pops and isinstance(home.plain, list) else []
+
+
+def record(value: list[Written], command: Command, dot: Dot, seen: Vector, place: Position) -> None:
+    verb, (key, *rest), argument = command
+    if verb == "insert" and not rest:
+        value[-1].slots[dot] = [Written(dot, argument, place)]
+        return
+    slot = key if isinstance(value[-1].plain, dict) else winners(value, seen)[key][0]
+    old = dict(winners(value, seen)).get(slot, [])
+    if rest:
+        record(old, (verb, tuple(rest), argument), dot, seen, place)
+    elif verb in ("incr", "append"):
+        old[-1].additions.append((dot, argument))
+    elif verb == "clear":
+        for each, _ in winners(old, seen):
+            end_slot(old, each, dot, seen, pops=True)
+    else:
+        home = next((w for w in value if any(r is old[-1] for r in w.slots.get(slot, []) if old)), value[-1])
+        end_slot(value, slot, dot, seen, pops=verb == "del")
+        home.deletions += [dot] if (verb, key) == ("del", "$") else []
+        if verb != "del":
+            rank = old[-1].rank if old else (TAIL, *dot)
+            home.slots.setdefault(slot, []).append(Written(dot, argument, rank, verb == "create"))
 
 
 class Cluster:
@@ -333,12 +415,12 @@ class Cluster:
             c = capture(state, c.dot, command)
         self.changes.append(c)
         if self.history:
-            self.history.record(command, c.dot, state.seen, c.place)
+            record([self.history], command, c.dot, state.seen, c.place)
         self.become(node, apply(state, c))
 
     def become(self, node: int, state: State) -> None:
         if self.history and state != self.states[node]:
-            assert json.dumps(show(state)) == json.dumps(self.history.read(state.seen)), "merge rules"
+            assert json.dumps(show(state)) == json.dumps(read([self.history], state.seen)), "merge rules"
         self.states[node] = state
 
     def settle(self, by_repair: bool) -> State:
@@ -349,7 +431,7 @@ class Cluster:
         assert others == [rest, rest], "convergence"
         marks, document = pack(rest), show(rest)
         stored = unpack((*TOP.inside(), "$"), document["$"], marks, marks["$",], ("$",)) if document else ()
-        assert frozenset(stored) == rest.entries, "at rest, JSON and marks are the whole state"
+        assert has_unions(rest) or frozenset(stored) == rest.entries, "at rest, JSON and marks are the whole state"
         return rest
 
 
@@ -379,7 +461,12 @@ STORIES = [  # the document; what one node does; what another does later, unawar
     ("[1,2,3]", "pop $", "pop $", "[1,2]", 1),  # both clients get the 3
     ("[1,2]", "insert $.1 3;insert $.2 4", "insert $.2 5", "[1,3,4,2]", 1),  # setting an array anew loses the 5
     ('{"a":1}', "del $", "set $.b 2;incr $.a 1", "null", 0),  # DEL of the key
-    ('{"a":1}', 'set $ {"b":2}', "del $", '{"b":2}', 1),
+    ('{"a":1}', 'set $ {"b":2}', "del $", "null", 0),
+    ('{"a":1}', "del $", 'set $ {"b":2}', '{"b":2}', 1),
+    ("{}", "create $.l [0];insert $.l.1 1", "create $.l [9];insert $.l.1 2", '{"l":[9,1,2]}', 3),
+    ("{}", "create $.n 0;incr $.n 1", "create $.n 10;incr $.n 2", '{"n":13}', 2),
+    ("{}", 'merge $ {"o":{"x":1,"p":{"a":1}}}', 'merge $ {"o":{"p":{"b":2}}}', '{"o":{"x":1,"p":{"a":1,"b":2}}}', 2),
+    ("{}", "create $.l [];insert $.l.0 1", "set $.l [2]", '{"l":[2]}', 2),
 ]
 
 
@@ -416,7 +503,8 @@ def commands(rng: random.Random, value: Any, path: Path) -> Iterator[Command]:
         verb, argument = rng.choice([(verb, argument), ("incr", 1), ("append", "t"), ("set", 0), ("del", None)])
         yield from [(verb, (*path, "*"), argument)][:rng.randrange(2)]
         key = rng.randrange(len(value) + 1) if isinstance(value, list) else rng.choice("abcd")
-        yield from [("insert" if isinstance(value, list) else "set", (*path, key), invent(rng, 1))] * 2
+        for verb in ("insert", "insert") if isinstance(value, list) else ("set", "create", "create"):
+            yield verb, (*path, key), invent(rng, 1)
     for key, child in items(value):
         yield from commands(rng, child, (*path, key))
 
@@ -431,7 +519,8 @@ def explore(seed: int, climate: str) -> None:
         if dice < 0.3:
             choices = [c for document in show(state).values() for c in commands(rng, document, ("$",))]
             made = len(cluster.changes)
-            cluster.run(node, rng.choice(choices or [("set", ("$",), invent(rng))]), step // 8 + rng.randrange(4))
+            choices = choices or [(verb, ("$",), invent(rng)) for verb in ("set", "create", "create", "del")]
+            cluster.run(node, rng.choice(choices), step // 8 + rng.randrange(4))
             for inbox in inboxes:
                 inbox += [c for c in cluster.changes[made:] if climate == "streams" or rng.random() < 0.8]
         elif dice < 0.65:  # late, twice, and in any order

@@ -20,7 +20,7 @@ enum {
 
     PROTOCOL_OLDEST = PROTOCOL_0_4,
     PROTOCOL_NEWEST = PROTOCOL_0_5,
-    PROTOCOL_NEWEST_RULE = PROTOCOL_0_4,
+    PROTOCOL_NEWEST_RULE = PROTOCOL_0_5,
 };
 
 /* A version of weft as one number. */

@@ -197,11 +197,18 @@ static bool edits(void *context, struct entry *entry, const void *edit)
     return is_done;
 }
 
+static void creates(void *context, const struct entry *entry)
+{
+    struct crdt *crdt = crdt_of(context, entry->partition);
+    if (crdt) begin_stash(crdt, entry, STASH_CREATION, SLICE(""));
+}
+
 void capture_set_hooks(struct crdt_node *node)
 {
     node->hooks = (struct store_peers){.context = node,
                                        .adds = adds,
                                        .edits = edits,
+                                       .creates = creates,
                                        .invalidates = invalidates,
                                        .holds_back = holds_back,
                                        .removes = removes,

@@ -64,7 +64,7 @@ struct removals {
 /* What a mutator is about to destroy, kept for the record that follows. */
 struct stash {
     /* STASH_EDITED: the hook has made the record's change already. */
-    enum { STASH_NONE, STASH_CELL, STASH_RANGE, STASH_CELLS, STASH_VALUE, STASH_EDITED } kind;
+    enum { STASH_NONE, STASH_CELL, STASH_RANGE, STASH_CELLS, STASH_VALUE, STASH_EDITED, STASH_CREATION } kind;
     struct buffer bytes; /* the cell's value, or named cells */
     uint64_t key_hash, name_hash;
     uint8_t db;

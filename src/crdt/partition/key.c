@@ -280,6 +280,7 @@ void key_drop(struct open_key *k)
 
 static void show(struct open_key *k)
 {
+    if (UNLIKELY(k->note.entries[ITEM_STRING]) && !k->is_incomplete) nested_drop_deleted(k);
     if (k->changed_types && !k->is_incomplete) cells_refresh(k);
     if (!k->is_incomplete) cells_choose_type(k);
     if (k->failed || !k->entry->item || item_deadline(k->entry->item) == k->expiry.at_ms) return;

@@ -65,9 +65,10 @@ static void reply_type(struct json_call *call, const struct json_match *match, c
 
 static void reply_length(struct json_call *call, const struct json_match *match, const void *arguments)
 {
+    if (!json_charge(call, match->node.text.len)) return;
     if (json_node_kind(match->node) == JSON_STRING)
-        reply_integer(call->ctx->reply, (int64_t)json_bytes_of(call, match->node).len);
-    else if (json_charge(call, match->node.text.len))
+        reply_integer(call->ctx->reply, (int64_t)json_node_string_len(match->node));
+    else
         reply_integer(call->ctx->reply, json_node_count(match->node));
 }
 

@@ -64,31 +64,32 @@ static void plan_patch(struct json_call *call, struct json_match target, struct 
             plan_patch(call, (struct json_match){child.node, at}, item.value, reach);
         } else {
             const struct slice text = without_nulls(call, item.value);
-            plan_write(call, (struct json_edit){JSON_INSERT, at, text, .name = item.name}, reach);
+            plan_write(call, (struct json_edit){JSON_INSERT, at, text, .name = item.name, .creates = true},
+                       reach);
         }
     }
 }
 
 /* ---- writing at a path ---- */
 
-static bool plan_new_members(struct json_call *call, const struct json_parsed *value)
+static bool plan_new_members(struct json_call *call, const struct json_parsed *value, bool creates)
 {
     if (!json_find_missing(call)) return false;
     const struct slice name = json_keep(call, call->path.last_name.ptr, call->path.last_name.len);
     JSON_EACH_MATCH(object, call) {
         const struct json_location at =
             json_child_location(call, object->location, json_node_count(object->node));
-        plan_write(call, (struct json_edit){JSON_INSERT, at, value->text, .name = name},
+        plan_write(call, (struct json_edit){JSON_INSERT, at, value->text, .name = name, .creates = creates},
                    at.depth + value->depth);
     }
     return call->match_count;
 }
 
-static bool plan_new_member(struct json_call *call, const struct json_parsed *value)
+static bool plan_new_member(struct json_call *call, const struct json_parsed *value, bool creates)
 {
     if (!call->path.is_static) return json_fail(call, "ERR wrong static path");
     if (!call->path.last_name.len) return json_fail(call, "ERR array index out of range");
-    return plan_new_members(call, value);
+    return plan_new_members(call, value, creates);
 }
 
 /* valkey-json replaces all matches and adds the member wherever it is missing. It passes on only the commands
@@ -103,7 +104,7 @@ static bool plan_as_valkey(struct json_call *call, const struct json_parsed *val
     /* It reads the name of a new member as a JSON pointer. And beside exactly one match, some versions give
      * new members the old value of that. */
     const bool has_one_match = call->match_count == 1;
-    if (plan_new_members(call, value) &&
+    if (plan_new_members(call, value, false) &&
         (has_one_match || memchr(name.ptr, '/', name.len) || memchr(name.ptr, '~', name.len)))
         json_fail(call, JSON_UNKNOWN_EFFECT);
     return !call->error;
@@ -112,15 +113,16 @@ static bool plan_as_valkey(struct json_call *call, const struct json_parsed *val
 bool json_plan_set(struct json_call *call, bool has_root, const struct json_parsed *value,
                    enum json_set_mode mode)
 {
+    const bool creates = mode == JSON_IF_ABSENT || mode == JSON_AS_PATCH;
     if (!has_root) {
         if (mode == JSON_IF_PRESENT) return false;
         if (!call->path.is_root) return json_fail_absent(call, "ERR new objects must be created at the root");
-        plan_write(call, (struct json_edit){JSON_SET, .text = value->text}, value->depth);
+        plan_write(call, (struct json_edit){JSON_SET, .text = value->text, .creates = creates}, value->depth);
         return true;
     }
     if (!json_find(call) || (value->depth && !json_refuse_overlap(call, JSON_NESTED))) return false;
     if (call->ctx->obeys_valkey && mode != JSON_AS_PATCH) return plan_as_valkey(call, value);
-    if (!call->match_count) return mode != JSON_IF_PRESENT && plan_new_member(call, value);
+    if (!call->match_count) return mode != JSON_IF_PRESENT && plan_new_member(call, value, creates);
     if (mode == JSON_IF_ABSENT) return false;
     JSON_EACH_MATCH(match, call) {
         const uint32_t reach = match->location.depth + value->depth;

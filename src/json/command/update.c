@@ -189,12 +189,13 @@ void cmd_json_toggle(struct command_context *ctx)
 static void append_string(struct json_call *call, const struct json_match *match, const void *arguments)
 {
     const struct slice *suffix = arguments;
-    const size_t added = json_bytes_of(call, json_node_of_text(*suffix)).len;
-    const struct slice old = json_text_of(call, match->node);
-    if (old.len + suffix->len > (uint64_t)call->ctx->config->proto_max_bulk_len && !call->ctx->obeys)
+    const uint64_t added = json_text_string_len(*suffix);
+    const uint64_t len = json_node_string_len(match->node) + added;
+    json_charge(call, match->node.text.len);
+    if (len > (uint64_t)call->ctx->config->proto_max_bulk_len && !call->ctx->obeys)
         json_fail(call, "ERR string exceeds maximum allowed size (proto-max-bulk-len)");
     if (added) plan_scalar(call, JSON_APPEND, match, *suffix);
-    reply_integer(call->ctx->reply, (int64_t)(json_bytes_of(call, json_node_of_text(old)).len + added));
+    reply_integer(call->ctx->reply, (int64_t)len);
 }
 
 void cmd_json_strappend(struct command_context *ctx)

@@ -19,6 +19,7 @@ struct json_edit {
     struct json_location location;
     struct slice text, name;
     uint32_t count;
+    bool creates; /* a root or a member, by NX or a merge patch */
 };
 
 /* Fills an area of LIST_EMPTY_AREA zeros. After VALUE_NO_MEMORY, list_free() frees what was built. */

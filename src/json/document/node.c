@@ -18,6 +18,12 @@ bool json_node_at(struct json_node root, struct json_location location, struct j
     return true;
 }
 
+uint64_t json_node_string_len(struct json_node string)
+{
+    return json_text_string_len(string.text) +
+           (string.group ? json_rows_header(string.document, string.group).bytes : 0);
+}
+
 /* ---- containers ---- */
 
 /* It also goes through the sums of an opened number, and the pieces of an opened string. */
@@ -33,8 +39,7 @@ void json_iter_begin(struct json_iter *iter, struct json_node container, uint32_
                        &iter->rows);
         return;
     }
-    iter->items =
-        json_kind_is_container(json_node_kind(container)) ? json_text_inside(container.text) : SLICE("");
+    iter->items = json_text_items(container.text);
     while (first_index > 0 && json_text_next(&iter->items, &item)) first_index--;
 }
 

@@ -40,6 +40,9 @@ static inline enum json_kind json_node_kind(struct json_node node)
 struct json_node json_node_root(const struct value *document);
 bool json_node_at(struct json_node root, struct json_location location, struct json_node *found);
 
+/* The bytes of a string, without quotes and escapes. Its appended pieces are not read. */
+uint64_t json_node_string_len(struct json_node string);
+
 /* ---- containers. False: there is no such child ---- */
 
 uint32_t json_node_count(struct json_node container);

@@ -7,7 +7,8 @@
 
 enum { FLAG_ROLE = 7, FLAG_DOT = 8, FLAG_INNER = 16, FLAG_PART = 32 };
 #define PLACE_SHIFT 6
-#define PLACE_LONG  3U /* its length follows */
+#define PLACE_LONG  3U    /* its length follows */
+#define LENGTH_HOME 0x80U /* in that length: a home follows the place */
 
 #define FIRST_GROUPS 2U
 #define FIRST_ROWS   6U
@@ -74,12 +75,13 @@ int json_place_compare(const struct origins *origins, struct slice place, struct
 
 size_t json_row_write_head(const struct json_row *row, uint8_t *out)
 {
-    const size_t form = row->place.len < PLACE_LONG ? row->place.len : PLACE_LONG;
+    const size_t form = row->place.len < PLACE_LONG && !row->home ? row->place.len : PLACE_LONG;
     out[0] = (uint8_t)(row->role | (row->dot ? FLAG_DOT : 0) | (row->inner ? FLAG_INNER : 0) |
                        (row->is_part ? FLAG_PART : 0) | form << PLACE_SHIFT);
     uint8_t *at = varint_put(out + 1, row->group);
-    if (form == PLACE_LONG) *at++ = (uint8_t)row->place.len;
-    if (form) at = mempcpy(at, row->place.ptr, row->place.len);
+    if (form == PLACE_LONG) *at++ = (uint8_t)(row->place.len | (row->home ? LENGTH_HOME : 0));
+    if (row->place.len) at = mempcpy(at, row->place.ptr, row->place.len);
+    if (row->home) at = mempcpy(at, &row->home, sizeof row->home);
     if (row->dot) at = mempcpy(at, &row->dot, sizeof row->dot);
     if (row->inner) at = varint_put(at, row->inner);
     return (size_t)(at - out);
@@ -100,10 +102,16 @@ static inline __attribute__((always_inline)) struct json_row decode(struct slice
     const uint8_t *at = (const uint8_t *)bytes.ptr;
     const unsigned flags = *at++;
     const uint64_t group = take_varint(&at);
-    const size_t place_len = flags >> PLACE_SHIFT == PLACE_LONG ? *at++ : flags >> PLACE_SHIFT;
+    const size_t length = flags >> PLACE_SHIFT == PLACE_LONG ? *at++ : flags >> PLACE_SHIFT;
+    const size_t place_len = length & ~LENGTH_HOME;
     const char *place = (const char *)at;
     uint64_t dot = 0;
+    uint64_t home = 0;
     at += place_len;
+    if (UNLIKELY(length & LENGTH_HOME)) {
+        memcpy(&home, at, sizeof home);
+        at += sizeof home;
+    }
     if (flags & FLAG_DOT) {
         memcpy(&dot, at, sizeof dot);
         at += sizeof dot;
@@ -116,6 +124,7 @@ static inline __attribute__((always_inline)) struct json_row decode(struct slice
                              .place = {place, place_len},
                              .text = {(const char *)at, bytes.len - (size_t)((const char *)at - bytes.ptr)},
                              .dot = dot,
+                             .home = home,
                              .is_part = flags & FLAG_PART};
 }
 
@@ -144,7 +153,9 @@ int json_row_compare(const struct origins *origins, const struct json_row *row, 
     if (order) return order;
     if (row->role == ROW_INDEX) return memcmp(row->text.ptr, other->text.ptr, sizeof(uint32_t));
     order = json_place_compare(origins, row->place, other->place);
-    if (order || !origins || row->dot == other->dot) return order;
+    if (order || !origins) return order;
+    if (row->home != other->home) return dot_is_before(origins, row->home, other->home) ? -1 : 1;
+    if (row->dot == other->dot) return 0;
     return dot_is_before(origins, row->dot, other->dot) ? -1 : 1;
 }
 
@@ -213,16 +224,42 @@ struct json_span json_rows_span(const struct value *document, enum json_role rol
                               search(document, is_before_section, &(struct probe){.key = &key, .below = 1})};
 }
 
-/* Its text is | parts | [ seed ] |. */
-struct json_header json_rows_header(const struct value *document, uint64_t group)
+/* Its text is | parts | 2 * bytes + 1 if it is shared | [ seed ] |. */
+static struct json_header header_at(const struct value *document, uint32_t index)
 {
-    struct json_header header = {.row = json_row_at(document, json_rows_first(document, ROW_HEADER, group))};
+    struct json_header header = {.row = json_row_at(document, index)};
     struct reader reader = reader_of(header.row.text);
     if (header.row.role != ROW_HEADER) return header;
     header.parts = read_varint(&reader);
+    const uint64_t word = read_varint(&reader);
+    header.bytes = word >> 1;
+    header.is_shared = word & 1;
     header.is_indexed = reader_has_more(&reader);
     header.seed = read_word(&reader);
     return header;
+}
+
+struct json_header json_rows_header(const struct value *document, uint64_t group)
+{
+    return header_at(document, json_rows_first(document, ROW_HEADER, group));
+}
+
+/* A creation without a dot of its own has come with its home. */
+struct json_header json_rows_header_of(const struct value *document, uint64_t group, uint64_t home)
+{
+    struct json_header header = json_rows_header(document, group);
+    while (home && header.row.role == ROW_HEADER &&
+           (header.row.dot ? header.row.dot : header.row.home) != home)
+        header = header_at(document, header.row.index + 1);
+    return header;
+}
+
+bool json_rows_have_several_homes(const struct value *document, uint64_t group)
+{
+    const struct json_header header = json_rows_header(document, group);
+    if (!header.is_shared) return false;
+    const struct json_row second = json_row_at(document, header.row.index + 2);
+    return second.role == ROW_HEADER && second.group == group;
 }
 
 struct json_row json_rows_index_key(const struct json_header *header, struct slice name, uint32_t *hash)

@@ -42,8 +42,8 @@ static void store_item(struct json_writer *w, enum placing placing, const struct
 
 static void store_header(struct json_writer *w, enum placing placing, struct json_header header)
 {
-    uint8_t text[VARINT_MAX + sizeof header.seed];
-    uint8_t *end = varint_put(text, header.parts);
+    uint8_t text[VARINT_MAX + VARINT_MAX + sizeof header.seed];
+    uint8_t *end = varint_put(varint_put(text, header.parts), header.bytes << 1 | header.is_shared);
     if (header.is_indexed) end = mempcpy(end, &header.seed, sizeof header.seed);
     header.row.text = (struct slice){(const char *)text, (size_t)(end - text)};
     store(w, placing, &header.row);
@@ -75,9 +75,11 @@ static void index_if_large(struct json_writer *w, uint64_t group)
     store_header(w, REPLACE, header);
     for (uint32_t at = shown.first; at < shown.end && !w->failed; at++)
         index_member(w, &header, json_row_at(w->document, at));
-    const struct json_span lost = json_rows_span(w->document, ROW_LOST, group);
-    for (uint32_t i = 0; i < lost.end - lost.first; i++) /* each index row moves the losers on by one */
-        index_member(w, &header, json_row_at(w->document, lost.first + 2 * i));
+    for (enum json_role role = ROW_KEPT; role <= ROW_LOST; role++) {
+        const struct json_span hidden = json_rows_span(w->document, role, group);
+        for (uint32_t i = 0; i < hidden.end - hidden.first; i++) /* each index row moves them on by one */
+            index_member(w, &header, json_row_at(w->document, hidden.first + 2 * i));
+    }
 }
 
 static void unindex_member(struct json_writer *w, const struct json_header *header, struct json_row member)
@@ -110,6 +112,20 @@ static uint64_t group_for(const struct json_writer *w, struct slice value)
     return json_text_is_split(value) || (may_have_holes && json_text_has_holes(value)) ? next_group(w) : 0;
 }
 
+static struct json_header header_for(const struct json_row *owner, struct slice value)
+{
+    struct json_header header = {.row = {.role = ROW_HEADER,
+                                         .group = owner->inner,
+                                         .inner = owner->group,
+                                         .place = owner->place,
+                                         .dot = owner->dot,
+                                         .home = owner->home}};
+    struct json_item item;
+    if (json_text_is_split(value)) return header;
+    for (struct slice items = json_text_items(value); json_text_next(&items, &item);) header.parts++;
+    return header;
+}
+
 /* Makes the inner group of a row that has just been stored. Neither argument points into the document.
  * Unless `kept` is NULL, the text from there on is discarded once it is stored. */
 static void fill_group(struct json_writer *w, const struct json_row *owner, struct slice value,
@@ -117,22 +133,17 @@ static void fill_group(struct json_writer *w, const struct json_row *owner, stru
 {
     const enum json_kind kind = json_text_kind(value);
     const bool has_places = kind == JSON_OBJECT || w->document->slab->has_meta;
-    const struct slice all = json_kind_is_container(kind) ? json_text_inside(value) : SLICE("");
-    struct json_header header = {.row = {.role = ROW_HEADER,
-                                         .index = end_of_groups(w),
-                                         .group = owner->inner,
-                                         .inner = owner->group,
-                                         .place = owner->place,
-                                         .dot = owner->dot}};
+    struct json_header header = header_for(owner, value);
     struct json_row row = {.group = owner->inner, .is_part = !json_text_is_split(value)};
     struct json_item item;
     struct position place;
-    for (struct slice items = all; row.is_part && json_text_next(&items, &item);) header.parts++;
+    header.row.index = end_of_groups(w);
     store_header(w, INSERT, header);
     uint32_t stubs = 0;
     uint32_t rows = 0;
     uint64_t ordinal = 0;
-    for (struct slice items = all; !w->failed && json_text_next(&items, &item); ordinal++) {
+    for (struct slice items = json_text_items(value); !w->failed && json_text_next(&items, &item);
+         ordinal++) {
         if (slice_equal(item.value, JSON_HOLE)) continue;
         row.role = slice_equal(item.value, JSON_STUB) ? ROW_STUB : ROW_SHOWN;
         row.index = header.row.index + 1 + (row.role == ROW_STUB ? stubs++ : rows);
@@ -146,20 +157,32 @@ static void fill_group(struct json_writer *w, const struct json_row *owner, stru
     if (kind == JSON_OBJECT && rows > LIMIT(json_members)) index_if_large(w, row.group);
 }
 
+static void insert_item(struct json_writer *w, const struct json_row *row, struct json_item item)
+{
+    store_item(w, INSERT, row, item);
+    if (!item.name.len) return;
+    const struct json_header header = json_rows_header(w->document, row->group);
+    if (header.is_indexed)
+        index_member(w, &header, json_row_at(w->document, row->index));
+    else
+        index_if_large(w, row->group);
+}
+
 void json_rows_add(struct json_writer *w, struct json_row row, struct json_item item)
 {
     struct position place;
     row.place = json_place_copy(row.place, &place);
     row.inner = group_for(w, item.value);
-    store_item(w, INSERT, &row, item);
-    if (item.name.len) {
-        const struct json_header header = json_rows_header(w->document, row.group);
-        if (header.is_indexed)
-            index_member(w, &header, json_row_at(w->document, row.index));
-        else
-            index_if_large(w, row.group);
-    }
+    insert_item(w, &row, item);
     if (row.inner) fill_group(w, &row, item.value, NULL);
+}
+
+void json_rows_add_sharing(struct json_writer *w, struct json_row row, struct json_item item)
+{
+    struct json_header header = header_for(&row, item.value);
+    insert_item(w, &row, item);
+    header.row.index = json_rows_seek(w->document, w->origins, &header.row);
+    store_header(w, INSERT, header);
 }
 
 void json_rows_consume(struct json_writer *w, struct slice text)
@@ -190,31 +213,47 @@ uint64_t json_rows_open(struct json_writer *w, uint32_t index)
 
 /* ---- removing ---- */
 
-/* Returns the inner group of the span's first opened row, behind which the span then begins; or 0. */
-static __attribute__((noinline)) uint64_t take_opened(const struct value *document, struct json_span *span)
+/* Returns the span's first opened row, behind which the span then begins. Its `inner` is 0 if there is none. */
+static __attribute__((noinline)) struct json_row take_opened(const struct value *document,
+                                                             struct json_span *span)
 {
     struct list_iter iter;
     struct slice bytes;
-    uint64_t inner = 0;
+    struct json_row row = {0};
     list_iter_seek(document, span->first, &iter);
-    while (!inner && span->first < span->end && list_iter_next(&iter, &bytes))
-        inner = json_row_decode(bytes, span->first++).inner;
-    return inner;
+    while (!row.inner && span->first < span->end && list_iter_next(&iter, &bytes))
+        row = json_row_decode(bytes, span->first++);
+    return row;
 }
 
 static void remove_group(struct json_writer *w, uint64_t group)
 {
     if (!group || w->failed) return;
     struct json_span shown = json_rows_span(w->document, ROW_SHOWN, group);
-    while (shown.first < shown.end) remove_group(w, take_opened(w->document, &shown));
+    while (shown.first < shown.end) remove_group(w, take_opened(w->document, &shown).inner);
     remove_span(w, (struct json_span){json_rows_first(w->document, ROW_HEADER, group), shown.end});
     remove_span(w, json_rows_span(w->document, ROW_INDEX, group));
-    for (;;) {
-        const struct json_row loser = json_row_at(w->document, json_rows_first(w->document, ROW_LOST, group));
-        if (loser.group != group) return;
-        list_remove(w->document, loser.index, 1);
-        remove_group(w, loser.inner);
+    for (enum json_role role = ROW_KEPT; role <= ROW_LOST;) {
+        const struct json_row hidden = json_row_at(w->document, json_rows_first(w->document, role, group));
+        if (hidden.role != role || hidden.group != group) {
+            role++;
+            continue;
+        }
+        list_remove(w->document, hidden.index, 1);
+        remove_group(w, hidden.inner);
     }
+}
+
+/* A shared group goes with the last of its creations. */
+static void remove_inner(struct json_writer *w, struct json_row owner)
+{
+    if (!owner.inner || w->failed) return;
+    if (json_rows_have_several_homes(w->document, owner.inner))
+        list_remove(
+            w->document,
+            json_rows_header_of(w->document, owner.inner, owner.dot ? owner.dot : owner.home).row.index, 1);
+    else
+        remove_group(w, owner.inner);
 }
 
 void json_rows_remove(struct json_writer *w, uint32_t index, uint32_t count)
@@ -229,9 +268,9 @@ void json_rows_remove(struct json_writer *w, uint32_t index, uint32_t count)
     if (indexed.end - indexed.first == count) remove_span(w, indexed);
     for (uint32_t i = 0; indexed.end - indexed.first > count && i < count; i++)
         unindex_member(w, &header, json_row_at(w->document, index + i));
-    while (rest.first < rest.end) remove_group(w, take_opened(w->document, &rest));
-    list_remove(w->document, index - (header.is_indexed && first.role == ROW_LOST), count);
-    remove_group(w, first.inner);
+    while (rest.first < rest.end) remove_inner(w, take_opened(w->document, &rest));
+    list_remove(w->document, index - (header.is_indexed && first.role > ROW_INDEX), count);
+    remove_inner(w, first);
 }
 
 /* ---- changing ---- */
@@ -241,7 +280,7 @@ void json_rows_replace(struct json_writer *w, struct json_row row, struct slice 
     struct position place;
     row.place = json_place_copy(row.place, &place);
     if (row.inner) {
-        remove_group(w, row.inner);
+        remove_inner(w, json_row_at(w->document, row.index));
         row.text = json_row_at(w->document, row.index).text;
     }
     row.inner = group_for(w, value);
@@ -258,6 +297,14 @@ void json_rows_extend_string(struct json_writer *w, uint32_t index, struct slice
     if (pieces.end > pieces.first) row = json_row_at(w->document, pieces.end - 1);
     store_pieces(w, REPLACE, &row,
                  (const struct slice[3]){{row.text.ptr, row.text.len - 1}, {string.ptr + 1, string.len - 1}});
+    if (pieces.end > pieces.first) json_rows_count_bytes(w, row.group, (int64_t)json_text_string_len(string));
+}
+
+void json_rows_count_bytes(struct json_writer *w, uint64_t group, int64_t bytes)
+{
+    struct json_header header = json_rows_header(w->document, group);
+    header.bytes += (uint64_t)bytes;
+    store_header(w, REPLACE, header);
 }
 
 void json_rows_move(struct json_writer *w, uint32_t index, enum json_role role)
@@ -270,13 +317,44 @@ void json_rows_move(struct json_writer *w, uint32_t index, enum json_role role)
     remove_span(w, (struct json_span){index, index + 1});
 }
 
-void json_rows_set_root_dot(struct json_writer *w, uint64_t dot)
+void json_rows_name_root(struct json_writer *w, struct slice place, uint64_t dot)
 {
     struct json_row root = json_row_at(w->document, 0);
+    root.place = place;
     root.dot = dot;
     store(w, REPLACE, &root);
     if (!root.inner) return;
     struct json_header header = json_rows_header(w->document, root.inner);
+    header.row.place = place;
     header.row.dot = dot;
     store_header(w, REPLACE, header);
+}
+
+/* Returns the row's inner group. */
+static uint64_t set_home(struct json_writer *w, uint32_t index, uint64_t home)
+{
+    struct json_row row = json_row_at(w->document, index);
+    row.home = home;
+    store(w, REPLACE, &row);
+    return row.inner;
+}
+
+void json_rows_share(struct json_writer *w, uint64_t group, uint64_t home)
+{
+    static const enum json_role roles[] = {ROW_STUB, ROW_SHOWN, ROW_KEPT, ROW_LOST};
+    for (size_t i = 0; i < ARRAY_LEN(roles); i++) {
+        const struct json_span span = json_rows_span(w->document, roles[i], group);
+        for (uint32_t at = span.first; at < span.end && !w->failed; at++) {
+            const uint64_t inner = set_home(w, at, home);
+            if (!inner) continue;
+            struct json_span headers = json_rows_span(w->document, ROW_HEADER, inner);
+            headers.first += json_rows_header(w->document, inner).is_shared;
+            while (headers.first < headers.end) set_home(w, headers.first++, home);
+        }
+    }
+    struct json_header header = json_rows_header(w->document, group);
+    header.row.place = SLICE("");
+    header.row.dot = header.row.home = header.parts = 0;
+    header.is_shared = true;
+    store_header(w, INSERT, header);
 }

@@ -16,18 +16,34 @@ static void send_change(struct open_key *k, struct change *change)
 
 /* ---- whole documents ---- */
 
-static void publish_root(struct open_key *k, enum change_scope scope, struct slice text)
+/* Derived writes must be the same whenever they are made, so they have no mark. */
+static bool has_marks(const struct open_key *k)
+{
+    return atomic_load_explicit(&k->crdt->node->marks_writes, memory_order_relaxed) && !k->crdt->derivation;
+}
+
+static struct slice place_root(const struct open_key *k, bool creates, uint64_t dot, struct position *room)
+{
+    if (!has_marks(k)) return SLICE("");
+    if (!creates) return json_place_of_ordinal(0, room);
+    position_at_end(room, POSITION_TAIL, dot);
+    return position_name(room);
+}
+
+static void publish_root(struct open_key *k, enum change_scope scope, struct slice text, bool creates)
 {
     struct json_writer w = json_writer_of((struct nested[]){nested_of(k)});
     struct cell cell;
     struct change change = {.dot = crdt_next_dot(k->crdt), .scope = scope, .type = ITEM_JSON, .cell = &cell};
-    char bytes[1 + sizeof change.dot];
+    struct position room;
+    const struct slice place = place_root(k, creates, change.dot, &room);
+    char bytes[1 + POSITION_MIN + sizeof change.dot];
     struct buffer name = {.begin = bytes, .at = bytes, .end = bytes + sizeof bytes};
-    json_step_write(SLICE(""), change.dot, &name);
+    json_step_write(place, change.dot, &name);
     change.name = buffer_contents(&name);
     cell_init(&cell, k->crdt->origins);
     cell_add(&cell, &(struct cell_entry){.kind = CELL_VALUE, .dot = change.dot, .value = text});
-    json_rows_set_root_dot(&w, change.dot);
+    json_rows_name_root(&w, place, change.dot);
     k->key.name = item_key(k->entry->item);
     k->failed |= w.failed;
     capture_begin(k, &change);
@@ -37,7 +53,8 @@ static void publish_root(struct open_key *k, enum change_scope scope, struct sli
 void json_capture(struct open_key *k, const struct record *record)
 {
     if (record->op == RECORD_JSON_SET && record->args[0].len == 0)
-        publish_root(k, CHANGE_KEY, record->args[1]);
+        publish_root(k, CHANGE_KEY, record->args[1],
+                     capture_has_stash(k->crdt, &k->key, STASH_CREATION, SLICE("")));
     else
         capture_defer(k); /* json_capture_edit() has declined it */
 }
@@ -51,7 +68,7 @@ void json_rewrite(struct open_key *k)
         json_node_write(json_node_root(&k->entry->value), &text);
         k->failed |= text.failed || json_replace_document(k->entry, buffer_contents(&text)) != VALUE_OK;
     }
-    if (!k->failed) publish_root(k, CHANGE_CELLS, buffer_contents(&text));
+    if (!k->failed) publish_root(k, CHANGE_CELLS, buffer_contents(&text), false);
     k->key.name = key; /* which is not the item's here */
     buffer_free(&text);
 }
@@ -64,14 +81,25 @@ struct draft {
     struct json_writer w;
     struct buffer *bytes;
     uint64_t dot;
-    uint64_t group;      /* of the container that `bytes` names */
-    struct json_row row; /* at the location. For an insertion only its index counts */
+    uint64_t group, home; /* of the container that `bytes` names */
+    struct json_row row;  /* at the location. For an insertion only its index counts */
     enum json_operation write;
 };
 
+/* In a shared group, new rows go into the newest creation, and others are changed in their own. */
+static void enter_home(struct draft *d, uint64_t home)
+{
+    if (LIKELY(home == d->home)) return;
+    buffer_truncate(d->bytes, 0);
+    json_name_container(d->w.document, d->group, home, d->bytes);
+    d->home = home;
+}
+
 static void open_row(struct draft *d)
 {
+    enter_home(d, d->row.home);
     json_step_write(d->row.place, d->row.dot, d->bytes);
+    d->home = json_home_inside(d->w.document, &d->row);
     d->group = d->row.inner ? d->row.inner : json_rows_open(&d->w, d->row.index);
     d->k->key.name = item_key(d->k->entry->item);
     CHECK(!d->w.failed); /* the mutator has reserved memory */
@@ -83,6 +111,7 @@ static struct draft begin(struct open_key *k, struct json_location location)
                       json_writer_of((struct nested[]){nested_of(k)}),
                       &k->crdt->copy,
                       crdt_next_dot(k->crdt),
+                      0,
                       0,
                       json_row_at(&k->entry->value, 0),
                       JSON_OP_WRITE};
@@ -139,12 +168,46 @@ static bool add_at_end(struct draft *d, enum position_form end, struct json_item
     return publish_write(d, (struct json_step){position_name(&place), 0}, item);
 }
 
-static bool set(struct open_key *k, struct json_location location, struct slice text)
+static bool publish_member_removal(struct draft *d, uint64_t home)
+{
+    const struct slice name = json_text_split(d->row.text).name;
+    enter_home(d, home);
+    const size_t name_len = buffer_len(d->bytes);
+    write_byte(d->bytes, JSON_OP_MEMBER);
+    buffer_append(d->bytes, name.ptr, name.len);
+    return publish(d, name_len);
+}
+
+/* 0: the member has no rival in another creation of its object. */
+static uint64_t find_other_home(const struct draft *d)
+{
+    const struct nested n = nested_of(d->k);
+    const struct slice name = d->row.home ? json_text_split(d->row.text).name : SLICE("");
+    for (enum json_role role = ROW_KEPT; name.len && role <= ROW_LOST; role++)
+        for (struct json_row row = {.role = role, .group = d->group};
+             json_find_rival(&n, name, SLICE(""), &row); row.index++)
+            if (row.home != d->row.home && !MUTANT(json_removes_in_one_creation)) return row.home;
+    return 0;
+}
+
+/* For a change that takes the value away. It first removes the value's rivals in other homes. */
+static struct draft begin_removal(struct open_key *k, struct json_location location)
 {
     struct draft d = begin(k, location);
+    for (uint64_t home; !k->failed && (home = find_other_home(&d)); d = begin(k, location))
+        k->failed |= !publish_member_removal(&d, home);
+    enter_home(&d, d.row.home);
+    return d;
+}
+
+static bool set(struct open_key *k, struct json_location location, struct slice text)
+{
+    struct draft d = begin_removal(k, location);
+    struct position room;
     const struct json_item item = {json_text_split(d.row.text).name, text};
     if (MUTANT(json_overwrite_moves_member) && item.name.len) return add_at_end(&d, POSITION_TAIL, item);
-    return publish_write(&d, (struct json_step){d.row.place, d.dot}, item);
+    return publish_write(
+        &d, (struct json_step){d.group ? d.row.place : place_root(k, false, d.dot, &room), d.dot}, item);
 }
 
 static bool set_anew(struct open_key *k, struct json_location location)
@@ -164,6 +227,10 @@ static bool insert(struct open_key *k, const struct json_edit *edit)
     const struct json_item item = {edit->name, edit->text};
     const struct json_row before = json_row_at(d.w.document, d.row.index - 1);
     struct position rooms[3];
+    if (d.row.role != ROW_SHOWN && edit->creates && has_marks(k)) {
+        position_at_end(rooms, POSITION_TAIL, d.dot);
+        return publish_write(&d, (struct json_step){position_name(rooms), d.dot}, item);
+    }
     if (d.row.role != ROW_SHOWN) return add_at_end(&d, POSITION_TAIL, item);
     if (item.name.len) return false; /* only a replayed record puts a member between others */
     if (before.role != ROW_SHOWN) return add_at_end(&d, POSITION_HEAD, item);
@@ -176,26 +243,43 @@ static bool insert(struct open_key *k, const struct json_edit *edit)
            insert(k, edit);
 }
 
+/* Removes the next elements or members that have one home. A range in an older creation of an array must leave out its
+ * initial elements. */
+static bool remove_run(struct draft *d, uint32_t count)
+{
+    const bool is_array = !json_text_split(d->row.text).name.len;
+    struct json_row last = json_row_at(d->w.document, d->row.index + count - 1);
+    if (d->row.home != d->home && d->row.place.ptr[0] != POSITION_TAIL) last = d->row;
+    enter_home(d, d->row.home);
+    const size_t name_len = buffer_len(d->bytes);
+    write_byte(d->bytes, is_array ? JSON_OP_ELEMENTS : JSON_OP_MEMBERS);
+    if (is_array) json_step_write(d->row.place, 0, d->bytes);
+    if (is_array) json_step_write(last.place, 0, d->bytes);
+    return publish(d, name_len);
+}
+
+static uint32_t count_shown(const struct draft *d)
+{
+    const struct json_span all = json_rows_span(d->w.document, ROW_SHOWN, d->group);
+    return all.end - all.first;
+}
+
 static bool remove_items(struct open_key *k, const struct json_edit *edit)
 {
     if (MUTANT(json_trim_sets_whole) && edit->count > 1)
         set_anew(k, (struct json_location){edit->location.indexes, edit->location.depth - 1});
-    struct draft d = begin(k, edit->location);
-    const struct slice name = json_text_split(d.row.text).name;
-    const size_t name_len = buffer_len(d.bytes);
-    if (name.len == 0) {
-        write_byte(d.bytes, JSON_OP_ELEMENTS);
-        json_step_write(d.row.place, 0, d.bytes);
-        json_step_write(json_row_at(d.w.document, d.row.index + edit->count - 1).place, 0, d.bytes);
-    } else if (edit->count == 1) {
-        write_byte(d.bytes, JSON_OP_MEMBER);
-        buffer_append(d.bytes, name.ptr, name.len);
-    } else {
-        const struct json_span all = json_rows_span(d.w.document, ROW_SHOWN, d.group);
-        if (edit->count != all.end - all.first) return false;
-        write_byte(d.bytes, JSON_OP_MEMBERS);
+    struct draft d = edit->count == 1 ? begin_removal(k, edit->location) : begin(k, edit->location);
+    const bool is_member = json_text_split(d.row.text).name.len;
+    if (is_member && edit->count == 1) return publish_member_removal(&d, d.row.home);
+    if (is_member && edit->count != count_shown(&d)) return false;
+    if (LIKELY(!d.home)) return remove_run(&d, edit->count);
+    const uint32_t left = count_shown(&d) - edit->count;
+    for (uint32_t count = edit->count; remove_run(&d, count); d = begin(k, edit->location)) {
+        count = count_shown(&d) - left;
+        if (!count || k->failed) return true;
     }
-    return publish(&d, name_len);
+    k->failed = true; /* for lack of memory, so the key is given up */
+    return true;
 }
 
 static bool find_own_sum(const struct draft *d, struct json_row *row)
@@ -203,6 +287,7 @@ static bool find_own_sum(const struct draft *d, struct json_row *row)
     for (uint32_t at = json_rows_first(d->w.document, ROW_SHOWN, d->group);; at++) {
         *row = json_row_at(d->w.document, at);
         if (row->role != ROW_SHOWN) return false;
+        if (row->home != d->home) continue;
         if (MUTANT(json_one_sum_for_all)) return true;
         if (capture_may_continue(d->k->crdt, position_dot(row->place),
                                  json_write_dot(row->place, row->dot, 0)))

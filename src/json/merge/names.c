@@ -44,11 +44,13 @@ void json_name_check(struct reader *reader, struct slice name)
     struct reader within = reader_within(reader, name);
     const struct json_step root = json_step_check(&within);
     uint64_t dot = root.dot;
-    reader_require(&within, root.dot && root.place.len == 0);
+    const bool is_marked = json_step_is_creation(root) || (root.place.len == 1 && !root.place.ptr[0]);
+    reader_require(&within, root.dot && (root.place.len == 0 || is_marked));
     for (unsigned steps = 1; reader_has_more(&within); steps++) {
         const struct json_step step = json_step_check(&within);
         const uint64_t first = json_write_dot(step.place, 0, dot);
-        reader_require(&within, step.place.len && steps < JSON_STEPS_MAX && step.dot != first);
+        reader_require(&within, step.place.len && steps < JSON_STEPS_MAX &&
+                                    (step.dot != first || json_step_is_creation(step)));
         dot = step.dot ? step.dot : first;
     }
     reader->failed |= within.failed;

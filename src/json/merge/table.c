@@ -79,6 +79,12 @@ static const char *event(const struct change *change, const struct cell_entry *o
     return step.place.ptr[0] == POSITION_TAIL ? "json.arrappend" : "json.arrinsert";
 }
 
+static bool yields_to_deletion(struct slice name)
+{
+    const struct json_name parts = json_name_read(name);
+    return parts.steps == 1 && parts.last.place.len;
+}
+
 static const struct nested_type nested = {
     .get = json_cell_get,
     .put = json_cell_put,
@@ -87,6 +93,8 @@ static const struct nested_type nested = {
     .apply = json_change_apply,
     .needs = needs_cell,
     .edit = json_capture_edit,
+    .yields_to_deletion = yields_to_deletion,
+    .find_deleted = json_find_deleted,
     .has_losers = json_has_losers,
     .find_spent = json_find_spent,
     .verify = json_cells_verify,

@@ -14,6 +14,10 @@
  * Writes with the same name in an object, or else with the same place, are *rivals* for one *slot*.
  * The newest shows. The others stay as losers until all members have seen both.
  *
+ * Once all members know them, writes have *marks* in their steps. A *creation*, by NX or a merge patch, is at the
+ * tail and repeats its dot. Concurrent ones show as one value (unite.c). Any other root has the ordinal 0. A root
+ * with either mark loses to a later DEL.
+ *
  * An array element exists as long as its first write does, of which a *stub* is left once it is overwritten.
  * The sums of a number and the appended pieces of a string are cells inside it.
  *
@@ -51,6 +55,24 @@ static inline uint64_t json_write_dot(struct slice place, uint64_t dot, uint64_t
     return dot ? dot : place.len >= POSITION_MIN ? position_dot(place) : container_dot;
 }
 
+static inline bool json_step_is_creation(struct json_step step)
+{
+    return step.place.len == POSITION_MIN && step.place.ptr[0] == POSITION_TAIL &&
+           position_dot(step.place) == step.dot;
+}
+
+/* The members that came with a creation are creations too. They meet others only in a shared group. */
+static inline bool json_row_is_creation(const struct json_row *row)
+{
+    return row->dot ? json_step_is_creation((struct json_step){row->place, row->dot})
+                    : row->home && json_place_is_ordinal(row->place) && json_text_split(row->text).name.len;
+}
+
+static inline uint64_t json_row_dot(const struct json_row *row, uint64_t container_dot)
+{
+    return json_write_dot(row->place, row->dot, row->home ? row->home : container_dot);
+}
+
 struct json_name {
     struct slice container;
     struct json_step last;
@@ -74,8 +96,14 @@ bool json_holes_enter(struct slice *mine, struct slice *theirs);
 /* ---- cells.c: reading ---- */
 
 bool json_has_losers(const struct value *document);
-/* Whether it is shown, a stub or a loser. */
-bool json_find_write(const struct nested *n, uint64_t group, struct json_step step, struct json_row *row);
+bool json_has_hidden_rows(const struct value *document); /* kept or lost ones */
+/* The home of the rows that are inside this one. */
+uint64_t json_home_inside(const struct value *document, const struct json_row *row);
+/* Whatever its role is. */
+bool json_find_write(const struct nested *n, uint64_t group, uint64_t home, struct json_step step,
+                     struct json_row *row);
+/* Appends the name of the container of such rows, and returns its dot. */
+uint64_t json_name_container(const struct value *document, uint64_t group, uint64_t home, struct buffer *out);
 /* The first row of the slot with the role and group of `*row`, from its index on. */
 bool json_find_rival(const struct nested *n, struct slice name, struct slice place, struct json_row *row);
 void json_cell_get(const struct nested *n, struct slice name, struct cell *cell);
@@ -84,6 +112,7 @@ bool json_cells_some(const struct nested *n, struct key_cursor *cursor, uint64_t
 /* nested_name_cell() for the cells of this group and all newer ones. */
 void json_name_new_cells(const struct nested *n, uint64_t first_group);
 void json_find_spent(const struct nested *n, const struct vector *everywhere, struct buffer *names);
+void json_find_deleted(const struct nested *n, uint64_t dot, struct buffer *names);
 bool json_cells_verify(const struct nested *n);
 
 /* ---- tree.c: changing ---- */

@@ -85,3 +85,13 @@ bool json_text_next(struct slice *items, struct json_item *item)
     *items = (struct slice){at, (size_t)(end - at)};
     return true;
 }
+
+/* Each escape stands for one byte. */
+uint64_t json_text_string_len(struct slice string)
+{
+    const char *end = string.ptr + string.len - 1;
+    uint64_t len = string.len - 2;
+    for (const char *at = string.ptr; (at = memchr(at, '\\', (size_t)(end - at))); at += 2)
+        len -= at[1] == 'u' ? 5 : 1;
+    return len;
+}

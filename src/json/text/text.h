@@ -42,6 +42,14 @@ static inline struct slice json_text_inside(struct slice text)
     return (struct slice){text.ptr + 1, text.len - 2};
 }
 
+/* The same, but nothing for a scalar. */
+static inline struct slice json_text_items(struct slice text)
+{
+    return json_kind_is_container(json_text_kind(text)) ? json_text_inside(text) : SLICE("");
+}
+
+uint64_t json_text_string_len(struct slice string); /* without quotes and escapes */
+
 /* Takes the first item, and its comma, from the inside of a container. False: there is none. Whatever the
  * bytes are, it stays within them and takes at least one. */
 bool json_text_next(struct slice *items, struct json_item *item);

@@ -42,7 +42,16 @@ static const char *const stories[][4] = {
     {"{'p':0}", "SET $.o {'x':1}", "SET $.o {'y':2};DEL $.o", "{'p':0,'o':{'x':1}}"},
     {"{}", "SET $.l [];ARRAPPEND $.l 1", "SET $.l [];ARRAPPEND $.l 2", "{'l':[2]}"},
     {"[[1]]", "ARRAPPEND $[0] 2;SET $ [[2,2],{}]", "ARRAPPEND $ 3", "[[2,2],{}]"},
-    {"{'a':1}", "SET $ {'b':2}", "DEL $", "{'b':2}"},
+    {"{'a':1}", "SET $ {'b':2}", "DEL $", ""},
+    {"{'a':1}", "DEL $", "SET $ {'b':2}", "{'b':2}"},
+    {"{}", "SET $.l [0] NX;ARRAPPEND $.l 1", "SET $.l [9] NX;ARRAPPEND $.l 2", "{'l':[9,1,2]}"},
+    {"{}", "SET $.l [0] NX;ARRAPPEND $.l 1", "SET $.l [9] NX;DEL $.l", "{'l':[0,1]}"},
+    {"{}", "SET $.n 0 NX;NUMINCRBY $.n 1", "SET $.n 10 NX;NUMINCRBY $.n 2", "{'n':13}"},
+    {"{}", "SET $.s 'a' NX;STRAPPEND $.s 'b'", "SET $.s 'c' NX;STRAPPEND $.s 'd'", "{'s':'cbd'}"},
+    {"{}", "MERGE $ {'o':{'x':1,'p':{'a':1}}}", "MERGE $ {'o':{'p':{'b':2}}}", "{'o':{'x':1,'p':{'a':1,'b':2}}}"},
+    {"{}", "SET $.l [] NX;ARRAPPEND $.l 1", "SET $.l [2]", "{'l':[2]}"},
+    {"{}", "SET $.l [] NX;ARRAPPEND $.l 1", "SET $.l {} NX", "{'l':{}}"},
+    {"0", "DEL $;MERGE $ {'a':1}", "MERGE $ {'b':2}", "{'b':2}"},
     {"{'a':1}", "DEL $.a", "SET $.b 2", "{'b':2}"},
     {"{'a':1}", "DEL $", "SET $.b 2", ""},
     {"{'s':'a'}", "STRAPPEND $.s 'b'", "STRAPPEND $.s 'c'", "{'s':'abc'}"},
@@ -54,7 +63,7 @@ static const char *const stories[][4] = {
     {"[0.1]", "NUMINCRBY $[0] 0.2;NUMINCRBY $[0] 0.3", "", "[0.6000000000000001]"},
     {"[1000000.0]", "NUMINCRBY $[0] -1000000;NUMINCRBY $[0] 0.1", "NUMINCRBY $[0] 1", "[1.1]"},
     {"[1e300]", "NUMINCRBY $[0] -1e300;NUMINCRBY $[0] 1.5", "", "[1.5]"},
-    {"1e300", "NUMINCRBY $ -1e300;NUMINCRBY $ 1.5", "DEL $", "1.5"}, /* the second sets the root */
+    {"1e300", "NUMINCRBY $ -1e300;NUMINCRBY $ 1.5", "NUMINCRBY $ 1", "1.5"}, /* the second sets the root */
     {"[9223372036854775805]", "NUMINCRBY $[0] 1", "NUMINCRBY $[0] 1", "[9223372036854775807]"},
     {"[0]", "NUMINCRBY $[0] 1.5e308", "NUMINCRBY $[0] 1.5e308", "[1.7976931348623157e308]"},
 };
@@ -90,6 +99,24 @@ static void test_stories(void **state)
         FOR_EACH_MEMBER(node)
             expect(strcmp(document_of(node), quoted(story[3])) == 0, "%c shows %s", node->name,
                    document_of(node));
+        world_end();
+    }
+}
+
+/* As in a cluster that has a member of 0.4.0, or in its files. */
+static void test_writes_without_marks_merge_as_before(void **state)
+{
+    static const char *const older[][3] = {
+        {"SET $ [] NX;ARRAPPEND $ 1", "SET $ [] NX;ARRAPPEND $ 2", "[2]"},
+        {"SET $ [1]", "SET $ [2];DEL $", "[1]"}};
+    for (size_t i = 0; i < ARRAY_LEN(older); i++) {
+        world_begin("no marks", i, MEMBERS, 0);
+        A->shared->marks_writes = B->shared->marks_writes = false;
+        run_script(A, older[i][0]);
+        run_script(B, older[i][1]);
+        world.nodes[2].shared->marks_writes = true;
+        settle(false);
+        FOR_EACH_MEMBER(node) assert_string_equal(document_of(node), older[i][2]);
         world_end();
     }
 }
@@ -155,14 +182,16 @@ static void test_an_array_outlives_its_positions(void **state)
 
 /* ---- what the records say ---- */
 
+static struct entry find_key(struct partition *partition, struct slice name)
+{
+    struct entry entry;
+    entry_find(&entry, partition, &(struct key){.name = name, .hash = key_hash(partition->env, name)});
+    return entry;
+}
+
 static struct entry mirror_of(const struct node *node)
 {
-    struct partition *partition = world.nodes[MEMBERS].partition;
-    struct key key = {.name = {&node->name, 1}};
-    struct entry entry;
-    key.hash = key_hash(partition->env, key.name);
-    entry_find(&entry, partition, &key);
-    return entry;
+    return find_key(world.nodes[MEMBERS].partition, (struct slice){&node->name, 1});
 }
 
 static void mirror_record(void *context, const struct record *record)
@@ -188,15 +217,29 @@ static void start_mirror(struct node *node)
     node->store->env.record_sink = mirror_record;
 }
 
+static void expect_string_lengths(struct json_node node)
+{
+    static struct buffer text;
+    struct json_iter iter;
+    struct json_child child;
+    if (json_node_kind(node) == JSON_STRING)
+        assert_int_equal(json_node_string_len(node), json_node_text(node, &text).len - 2);
+    if (!json_kind_is_container(json_node_kind(node))) return;
+    for (json_iter_begin(&iter, node, 0); json_iter_next(&iter, &child);) expect_string_lengths(child.node);
+}
+
 static void expect_rules(struct node *node)
 {
     static struct buffer due;
-    struct written *root[SIBLINGS_MAX];
+    struct value_seen root[1];
     const struct entry mirror = mirror_of(node);
     const char *got = document_of(node);
     buffer_clear(&due);
-    if (winners(past.all, &node->known, root)) read_written(root[0], &node->known, &due);
+    if (winners(&top, &node->known, root)) read_written(root, &node->known, &due);
     expect(strcmp(got, text_of(&due)) == 0, "%c shows %s\nthe rules %s", node->name, got, text_of(&due));
+    const struct entry own = find_key(node->partition, SLICE(TAG "k"));
+    assert_true(!own.item == !*got);
+    if (own.item) expect_string_lengths(json_node_root(&own.value));
     buffer_clear(&due);
     if (mirror.item) json_node_write(json_node_root(&mirror.value), &due);
     expect(strcmp(got, text_of(&due)) == 0, "%c shows %s\nits records %s", node->name, got, text_of(&due));
@@ -207,24 +250,26 @@ static void expect_rules(struct node *node)
 struct target {
     struct node *node;
     struct knowledge known;
-    struct written *parent, *value, *inside[SIBLINGS_MAX];
+    struct value_seen parent, all, inside[SIBLINGS_MAX];
+    struct written *value; /* the first of `all`, or NULL */
     unsigned count, depth;
     char path[200], text[RANDOM_JSON_MAX];
 };
 
 static void aim(struct target *t, struct node *node)
 {
-    *t = (struct target){.node = node, .known = node->known, .parent = past.all, .path = "$"};
+    *t = (struct target){.node = node, .known = node->known, .parent = top, .path = "$"};
     random_json(&world.prng, 2, t->text);
-    t->value = winners(past.all, &t->known, t->inside) ? t->inside[0] : NULL;
+    t->value = winners(&top, &t->known, &t->all) ? t->all.of[0] : NULL;
     while (t->value) {
         const bool is_container = t->value->kind == '{' || t->value->kind == '[';
-        t->count = is_container ? winners(t->value, &t->known, t->inside) : 0;
+        t->count = is_container ? winners(&t->all, &t->known, t->inside) : 0;
         if (!t->count || draw(t->depth ? 3 : 5) == 0) return;
         const unsigned index = (unsigned)draw(t->count);
         char *end = t->path + strlen(t->path);
-        t->parent = t->value;
-        t->value = t->inside[index];
+        t->parent = t->all;
+        t->all = t->inside[index];
+        t->value = t->all.of[0];
         t->depth++;
         (void)(t->value->name ? snprintf(end, 8, ".%c", t->value->name) : snprintf(end, 16, "[%u]", index));
     }
@@ -240,16 +285,19 @@ static struct deed perform(const struct target *t, const char *verb, const char 
 }
 
 static struct written *perform_write(const struct target *t, struct written *parent, const char *verb,
-                                     const char *where)
+                                     const char *where, bool creates)
 {
     char rest[RANDOM_JSON_MAX + 20];
-    (void)snprintf(rest, sizeof rest, "%s %s", where, t->text);
-    return write_into(parent, &(const char *){t->text}, perform(t, verb, rest));
+    (void)snprintf(rest, sizeof rest, "%s %s%s", where, t->text, creates ? " NX" : "");
+    return write_into(parent, &(const char *){t->text}, perform(t, verb, rest), creates);
 }
 
-static void set_value(const struct target *t, struct written *parent, struct written *old, const char *step)
+/* Creations are mostly objects, so that they meet their like. */
+static void set_value(struct target *t, const struct value_seen *parent, struct written *old, const char *step)
 {
-    struct written *w = perform_write(t, parent, "SET", step);
+    const bool creates = !old && draw(4);
+    for (uint64_t tries = creates ? draw(8) : 0; tries && *t->text != '{'; tries--) random_json(&world.prng, 2, t->text);
+    struct written *w = perform_write(t, old ? old->parent : parent->of[0], "SET", step, creates);
     w->name = *(old ? &old->name : *step ? step + 1 : "$");
     if (!old) return;
     end_slot(parent, old, &t->known, w->deed);
@@ -257,26 +305,26 @@ static void set_value(const struct target *t, struct written *parent, struct wri
     w->slot = old->slot;
 }
 
-static void set_member(const struct target *t)
+static void set_member(struct target *t)
 {
     const char step[] = {'.', (char)('a' + draw(5)), 0};
     struct written *old = NULL;
     for (unsigned i = 0; i < t->count; i++)
-        if (t->inside[i]->name == step[1]) old = t->inside[i];
-    set_value(t, t->value, old, step);
+        if (t->inside[i].of[0]->name == step[1]) old = t->inside[i].of[0];
+    set_value(t, &t->all, old, step);
 }
 
-static void insert_element(const struct target *t)
+static void insert_element(struct target *t)
 {
     const unsigned index = draw(2) ? t->count : (unsigned)draw(t->count + 1);
     char where[16];
     (void)snprintf(where, sizeof where, " %u", index);
-    struct written *w = perform_write(t, t->value, "ARRINSERT", where);
+    struct written *w = perform_write(t, t->value, "ARRINSERT", where, false);
     if (index == t->count) return;
     position_at_end(&w->rank, POSITION_HEAD, w->deed.dot);
     assert_true(index == 0 ||
-                position_between(&w->rank, &past.origins, position_name(&t->inside[index - 1]->rank),
-                                 position_name(&t->inside[index]->rank), w->deed.dot));
+                position_between(&w->rank, &past.origins, position_name(&t->inside[index - 1].of[0]->rank),
+                                 position_name(&t->inside[index].of[0]->rank), w->deed.dot));
 }
 
 static void random_command(struct node *node)
@@ -285,18 +333,18 @@ static void random_command(struct node *node)
     aim(&t, node);
     const uint64_t dice = draw(t.depth || !t.value || !strchr("{[", t.value->kind) ? 12 : 40);
     if (!t.value || dice < 3 || t.value->kind == 'n') {
-        set_value(&t, t.parent, t.value, "");
+        set_value(&t, &t.parent, t.value, "");
     } else if (dice < 5) {
-        remove_slot(t.parent, t.value, &t.known, perform(&t, "DEL", ""));
+        remove_slot(&t.parent, t.value, &t.known, perform(&t, "DEL", ""));
     } else if (dice == 5 && t.count) {
         const struct deed deed = perform(&t, "CLEAR", "");
-        for (unsigned i = 0; i < t.count; i++) remove_slot(t.value, t.inside[i], &t.known, deed);
+        for (unsigned i = 0; i < t.count; i++) remove_slot(&t.all, t.inside[i].of[0], &t.known, deed);
     } else if (t.value->kind == '0') {
         (void)snprintf(t.text, sizeof t.text, "%d", (int)draw(19) - 9);
-        perform_write(&t, t.value, "NUMINCRBY", "");
+        perform_write(&t, t.value, "NUMINCRBY", "", false);
     } else if (t.value->kind == '"') {
         (void)snprintf(t.text, sizeof t.text, "\"%c\"", 'a' + (int)draw(26));
-        perform_write(&t, t.value, "STRAPPEND", "");
+        perform_write(&t, t.value, "STRAPPEND", "", false);
     } else {
         (t.value->kind == '{' ? set_member : insert_element)(&t);
     }
@@ -350,7 +398,7 @@ static void test_histories_follow_the_rules(void **state)
     play_seeds_from(play_history, DOCUMENT_SEEDS, 300);
 }
 
-/* C's newer string hides the value on B, until C deletes that string. */
+/* C's newer string hides the value on B, until C flushes that string. A DEL would take the older document too. */
 static void play_hidden(uint64_t seed)
 {
     struct node *const third = &world.nodes[2];
@@ -365,7 +413,7 @@ static void play_hidden(uint64_t seed)
         deliver(B, A, UINT32_MAX);
         assert_string_equal(document_of(B), "text");
     }
-    run(third, "DEL k filter");
+    run(third, "FLUSHDB");
     deliver(B, third, UINT32_MAX);
     assert_string_equal(document_of(B), document_of(A));
     settle(false);
@@ -408,6 +456,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         world_test(test_stories),
+        world_test(test_writes_without_marks_merge_as_before),
         world_test(test_increments_after_a_restore_replace_none),
         world_test(test_history_costs_nothing_at_rest),
         world_test(test_an_array_outlives_its_positions),

@@ -164,3 +164,63 @@ void nested_apply(struct open_key *k, const struct change *change, const struct 
     follow_item(k);
     removals_mark(k->crdt, &k->key);
 }
+
+/* ---- a later DEL ---- */
+
+struct deletion {
+    enum item_type type;
+    uint64_t dot;
+    struct buffer names;
+};
+
+static uint64_t find_tombstone(struct open_key *k)
+{
+    struct cell cell;
+    uint64_t dot = 0;
+    cell_init(&cell, k->crdt->origins);
+    cells_get_hidden(k, ITEM_STRING, SLICE(""), &cell);
+    for (uint32_t i = 0; i < cell.count; i++)
+        if (cell.entries[i].kind == CELL_TOMBSTONE) dot = cell.entries[i].dot;
+    k->failed |= cell.failed;
+    cell_free(&cell);
+    return dot;
+}
+
+static bool note_deleted(void *context, enum item_type type, struct slice name, struct cell *cell)
+{
+    struct deletion *deletion = context;
+    if (type == deletion->type && cell->count && cell_type_of(type)->nested->yields_to_deletion(name) &&
+        dot_is_before(cell->origins, cell->entries[0].dot, deletion->dot))
+        write_string(&deletion->names, name);
+    return false;
+}
+
+/* A tombstone stays until it is stable, and by then every older write has arrived. */
+static void drop_deleted(struct open_key *k, enum item_type type)
+{
+    struct deletion deletion = {.type = type, .dot = find_tombstone(k)};
+    struct cell empty;
+    if (!deletion.dot || MUTANT(json_older_set_beats_del)) return;
+    if (key_shows(k, type))
+        cell_type_of(type)->nested->find_deleted((struct nested[]){nested_of(k)}, deletion.dot,
+                                                 &deletion.names);
+    if (k->note.entries[type]) cells_each(k, CELLS_HIDDEN, note_deleted, &deletion);
+    k->failed |= deletion.names.failed;
+    cell_init(&empty, k->crdt->origins);
+    for (struct reader reader = reader_of(buffer_contents(&deletion.names));
+         !k->failed && reader_has_more(&reader);) {
+        k->names_cells = false;
+        cells_put(k, type, read_string(&reader), &empty);
+        removals_mark(k->crdt, &k->key);
+    }
+    buffer_free(&deletion.names);
+}
+
+void nested_drop_deleted(struct open_key *k)
+{
+    for (enum item_type type = ITEM_STRING + 1; type < ITEM_TYPE_COUNT; type++) {
+        if (!key_shows(k, type) && !k->note.entries[type]) continue;
+        const struct nested_type *nested = cell_type_of(type)->nested;
+        if (nested && nested->find_deleted) drop_deleted(k, type);
+    }
+}

@@ -46,6 +46,11 @@ struct nested_type {
     bool (*shortcut)(struct crdt *crdt, const struct value *value, const struct record *record,
                      struct change *change);
 
+    /* Optional, for a type whose outermost cells lose to a later DEL that has not seen them: is this such a
+     * cell? The second writes the names of those in the value that are older than `dot`, like `find_spent`. */
+    bool (*yields_to_deletion)(struct slice name);
+    void (*find_deleted)(const struct nested *n, uint64_t dot, struct buffer *names);
+
     /* Optional: has the value work for compaction? The second writes the names of the cells that can go, each
      * with its length. */
     bool (*has_losers)(const struct value *value);
@@ -83,5 +88,6 @@ static inline bool nested_has_losers(const struct open_key *k)
 void nested_put(struct open_key *k, enum item_type type, struct slice name, const struct cell *cell);
 void nested_apply(struct open_key *k, const struct change *change, const struct vector *their_seen);
 void nested_refresh(struct open_key *k, enum item_type type);
+void nested_drop_deleted(struct open_key *k); /* once the key is complete */
 
 #endif
