@@ -6,9 +6,13 @@
 bool gateway_expects_link(const struct cluster_link *link, const struct replog *log)
 {
     const struct cluster_thread *t = link->thread;
-    const uint64_t both = node_id_bit(link->log->node) | node_id_bit(log->node);
-    return (t->distances.far & both) == both && log->was_linked && log->origin == t->origins[log->node] &&
-           link->peer_linked & ~t->status->unreachable & node_id_bit(log->node);
+    const uint64_t far = t->distances.far, unreachable = t->status->unreachable;
+    if (!(far & node_id_bit(log->node)) || !log->was_linked || log->origin != t->origins[log->node])
+        return false;
+    if (far & node_id_bit(link->log->node)) return link->peer_linked & ~unreachable & node_id_bit(log->node);
+    /* A neighbour that holds other partitions relays gaps, and each costs a repair over the line. So it is
+     * asked only if it has a far link that this node cannot get. */
+    return t->spread.is_partial && !(link->peer_linked & far & unreachable);
 }
 
 /* A witness often reaches both sides of a split, which says nothing about the line between them. */

@@ -37,7 +37,7 @@ struct cluster_thread;
 struct replog;
 
 uint64_t gateway_find_hinted(const struct cluster_thread *t); /* the nodes to which a peer has a link */
-/* Does this far peer have a link to that far origin, which this node has yet to dial? */
+/* Is it better to wait for a link to that far origin than to ask this peer to relay it? */
 bool gateway_expects_link(const struct cluster_link *link, const struct replog *log);
 
 #endif

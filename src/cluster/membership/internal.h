@@ -60,7 +60,7 @@ struct link {
     enum membership_state peer_state; /* LOADING until its first gossip */
     unsigned target;                  /* 0: the peer has dialled, or it is a tunnel */
     bool is_ours, is_tunnel;          /* is_ours: this node has begun it */
-    bool is_hinted;                   /* when it was dialled, a peer had a link to that node */
+    bool is_hinted;                   /* since it was dialled, a peer has had a link to that node */
     uint64_t id;                      /* a serial number times LINKS_MAX, plus the index */
     uint64_t dial_id;                 /* the ID at the end that dialled */
     uint64_t origin;

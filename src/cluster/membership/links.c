@@ -138,7 +138,7 @@ void links_close(struct membership *m, struct link *link, enum membership_cause 
                link->target && link->phase == LINK_GREETING ? &m->targets[link->target].address : NULL);
     if ((is_trouble || cause == CAUSE_TLS) && link->target >= FIRST_SEED && link->target < FIRST_MEET)
         m->targets[link->target].reached_ms = m->now_ms; /* a seed that refuses is not unreachable as well */
-    if (link->phase == LINK_OPEN && !link->is_tunnel)
+    if (link->phase == LINK_OPEN && !link->is_tunnel && cause == CAUSE_TIMEOUT)
         m->status.unreachable |= node_bit(origin_node(link->origin));
     if (link->phase == LINK_GREETING && link->is_hinted) m->status.unreachable |= node_bit(link->target);
     if (link->phase == LINK_OPEN)
@@ -209,7 +209,8 @@ void links_update_status(struct membership *m)
         if (!m->targets[__builtin_ctzll(nodes)].is_used) status->unreachable |= nodes & -nodes;
     status->unreachable &= m->hinted & ~status->linked;
     status->synced_sources = status->failed_sources = 0;
-    for (const struct link *link = m->links; link < m->links + m->link_end; link++) {
+    for (struct link *link = m->links; link < m->links + m->link_end; link++) {
+        if (link->is_hinted) link->is_hinted = m->hinted & node_bit(link->target);
         if (link->phase != LINK_OPEN) continue;
         if (link->sync == SYNC_DONE) status->synced_sources |= node_bit(origin_node(link->origin));
         if (link->sync == SYNC_FAILED) status->failed_sources |= node_bit(origin_node(link->origin));

@@ -302,7 +302,8 @@ static bool awaits_far_frames(const struct cluster_thread *t, const struct vecto
         if (!log || furthest(log) >= position || !(t->distances.far & node_id_bit(log->node))) continue;
         for (const struct cluster_link *link = t->links; link; link = link->next)
             if (link->state == LINK_OPEN && !link->is_crowded &&
-                (link->log == log || gateway_expects_link(link, log)))
+                (link->log == log ||
+                 (t->distances.far & node_id_bit(link->log->node) && gateway_expects_link(link, log))))
                 return true;
     }
     return false;
