@@ -7,6 +7,8 @@
 #include "json/exchange/exchange.h"
 #include "json/mutate.h"
 
+#define REORDERED_BYTES 512 /* of the members that are sent again to keep their order */
+
 struct repeating {
     const struct entry *entry;
     struct buffer path, scratch;
@@ -49,13 +51,28 @@ static bool select_children(struct repeating *r, struct slice name, uint32_t ind
     return true;
 }
 
-/* A replica can only append. So the members after a peer's new one are removed, and set again. */
+static bool has_few_members_after(struct json_node object, uint32_t index)
+{
+    size_t bytes = 0;
+    struct json_iter iter;
+    struct json_child member;
+    for (json_iter_begin(&iter, object, index + 1); json_iter_next(&iter, &member);) {
+        bytes += member.name.len + member.node.text.len;
+        if (member.node.group || bytes > REORDERED_BYTES) return false;
+    }
+    return true;
+}
+
+/* A replica can only append. So the members after a peer's new one are removed and set again, if that is
+ * cheap. Otherwise the replica has them in another order, on which no later command depends. */
 static void insert_member(struct repeating *r, struct json_node object, uint32_t index)
 {
     const size_t len = buffer_len(&r->path);
+    const bool reorders = has_few_members_after(object, index);
     struct json_iter iter;
     struct json_child member;
-    for (json_iter_begin(&iter, object, index); json_iter_next(&iter, &member);
+    for (json_iter_begin(&iter, object, index);
+         json_iter_next(&iter, &member) && (reorders || member.index == index);
          buffer_truncate(&r->path, len)) {
         if (!select_children(r, member.name, 0, 1)) {
             send_value(r, object);
