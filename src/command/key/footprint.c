@@ -28,7 +28,7 @@ static struct footprint of_storing(const struct partition *to, enum item_type ty
 {
     /* To give a document its dots, a member serializes it and builds it again. */
     const bool is_rebuilt = type == ITEM_JSON && to->slab.has_meta;
-    return (struct footprint){is_rebuilt ? 3 * bytes : bytes, bytes};
+    return (struct footprint){.allocated_bytes = is_rebuilt ? 3 * bytes : bytes, .recorded_bytes = bytes};
 }
 
 static struct footprint of_copy(const struct command_context *ctx, const struct entry *from)
@@ -88,14 +88,28 @@ static struct footprint of_dumps(const struct command_context *ctx)
     return footprint;
 }
 
+/* JSON.SET of the root, with an NX or XX that fails. */
+static bool is_ruled_out(const struct command_context *ctx)
+{
+    struct entry entry;
+    if (ctx->command->handler != cmd_json_set || ctx->argc < 5) return false;
+    const bool exists = peek(ctx, ctx->argv[1], ctx->db, &entry);
+    if (!exists) return command_arg_is(ctx, 4, "XX");
+    return command_arg_is(ctx, 4, "NX") && (command_arg_is(ctx, 2, "$") || command_arg_is(ctx, 2, "."));
+}
+
+static struct footprint of_request(const struct command_context *ctx)
+{
+    uint64_t bytes = 0;
+    if (is_ruled_out(ctx)) return (struct footprint){0};
+    for (int i = 1; i < ctx->argc; i++) bytes += ctx->argv[i].len;
+    return (struct footprint){bytes + bytes / 8, bytes, .is_of_request = true};
+}
+
 struct footprint command_footprint(const struct command_context *ctx)
 {
     struct entry from;
-    if (ctx->command->categories & COMMAND_CATEGORY_JSON) {
-        uint64_t bytes = 0;
-        for (int i = 1; i < ctx->argc; i++) bytes += ctx->argv[i].len;
-        return (struct footprint){bytes + bytes / 8, bytes};
-    }
+    if (ctx->command->categories & COMMAND_CATEGORY_JSON) return of_request(ctx);
     if (ctx->command->handler == cmd_restore) return of_restore(ctx);
     const bool is_migrate = !(ctx->command->flags & COMMAND_COPIES);
     if (is_migrate || ctx->command->handler == cmd_dump) return of_dumps(ctx);

@@ -9,6 +9,7 @@
 struct footprint {
     uint64_t allocated_bytes; /* by the command itself */
     uint64_t recorded_bytes;  /* of its changes, which the WAL, the peers and the replicas each buffer */
+    bool is_of_request;       /* the value is in the request, as that of a SET is */
 };
 
 /* For MIGRATE or a command with COMMAND_COPIES, whose partitions are locked. It changes nothing. */
