@@ -161,7 +161,7 @@ bool entry_set_deadline(struct entry *entry, int64_t deadline_ms);
  * that nobody needs. */
 bool entry_file_again(struct entry *entry);
 
-/* mutate_string.c: a string whose bytes another key of the same partition has had so far */
+/* mutate_string.c: a string whose bytes another key of the same partition has had so far; no record */
 int mutate_string_adopt(struct entry *entry, const struct item_large *large, int64_t deadline_ms);
 
 /* pending.c: is the collection so large that it is freed, or copied, in steps? */

@@ -213,7 +213,7 @@ static inline bool home_is_leading(const struct lease_status *status)
 /* ---- ring.c ---- */
 bool home_ring_append(struct home_ring *ring, struct home_letter *entry); /* takes a reference of its own */
 void home_ring_reset(struct home_ring *ring, struct home_mark mark);
-const struct home_letter *home_ring_at(const struct home_ring *ring, uint64_t index); /* after `base` */
+struct home_letter *home_ring_at(const struct home_ring *ring, uint64_t index); /* after `base` */
 bool home_ring_has(const struct home_ring *ring, const struct home_mark *mark);
 /* Its newest mark whose index and term are not above these. NULL: there is none. */
 const struct home_mark *home_ring_find(const struct home_ring *ring, const struct home_mark *mark);

@@ -57,7 +57,7 @@ void home_ring_reset(struct home_ring *ring, struct home_mark mark)
                                .last_message = mark.index};
 }
 
-const struct home_letter *home_ring_at(const struct home_ring *ring, uint64_t index)
+struct home_letter *home_ring_at(const struct home_ring *ring, uint64_t index)
 {
     CHECK(index > ring->base.index && index <= ring->newest.index);
     return *slot_at(ring, index - ring->base.index - 1);

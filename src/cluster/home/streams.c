@@ -311,6 +311,26 @@ static void send_records(struct cluster_link *link, struct home_stream *stream)
     if (stream->sent_index >= last) stream->state = STREAM_COPIES;
 }
 
+static void release_entry(void *entry)
+{
+    home_letter_release(entry);
+}
+
+/* All links send a large entry from the ring's copy. */
+static void end_with_entry(struct cluster_link *link, struct home_stream *stream, size_t begun,
+                           struct home_letter *entry)
+{
+    struct buffer events = {0};
+    write_varint(&link->out, entry->len);
+    write_string(&events, home_letter_events(entry));
+    link->out.failed |= events.failed;
+    stream->sent_bytes += buffer_len(&link->out) - begun + entry->len + buffer_len(&events);
+    atomic_fetch_add(&entry->references, 1);
+    link_end_with_loan(link, begun, (struct link_loan){home_letter_bytes(entry), entry, release_entry},
+                       buffer_contents(&events));
+    buffer_free(&events);
+}
+
 static void send_entries(struct cluster_link *link, struct home_stream *stream)
 {
     const struct home_thread *own = link->thread->home;
@@ -322,7 +342,11 @@ static void send_entries(struct cluster_link *link, struct home_stream *stream)
     write_varint(&link->out, stream->sent_committed = own->status->committed);
     write_varint(&link->out, stream->first_newest);
     while (stream->sent_index < own->ring.newest.index && buffer_len(&link->out) - begun < MESSAGE_BYTES) {
-        const struct home_letter *entry = home_ring_at(&own->ring, ++stream->sent_index);
+        struct home_letter *entry = home_ring_at(&own->ring, ++stream->sent_index);
+        if (entry->len > MESSAGE_BYTES) {
+            end_with_entry(link, stream, begun, entry);
+            return;
+        }
         write_string(&link->out, home_letter_bytes(entry));
         write_string(&link->out, home_letter_events(entry));
     }
@@ -384,9 +408,9 @@ void streams_fill(struct cluster_link *link)
         stream->state = stream->is_patch ? STREAM_PATCHES : STREAM_COPIES;
         stream->kept_from_bytes = stream->sent_bytes;
     }
-    if (!link_has_room(link, CHANNEL_HOME)) return;
     /* Little at a time, so that the lease's messages do not wait behind much. */
-    while (stream->sent_bytes < stream->credit_bytes + HOME_WINDOW_BYTES &&
+    while (link_has_room(link, CHANNEL_HOME) &&
+           stream->sent_bytes < stream->credit_bytes + HOME_WINDOW_BYTES &&
            buffer_len(&link->out) < MESSAGE_BYTES && !link->out.failed) {
         if (has_fallen_behind(own, stream)) return; /* the end of its copy had to wait for too long */
         if (stream->parts.first && stream->state == STREAM_PATCHES)

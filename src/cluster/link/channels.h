@@ -115,7 +115,7 @@ struct frame;
 /* What waits to be sent in pieces. All zeros at first. Its writers bound it: see link_has_room(). */
 struct link_queues {
     size_t bytes;        /* that wait, in all channels */
-    size_t memory_bytes; /* without frames, which the replication logs count */
+    size_t memory_bytes; /* without frames and loans, which their owners count */
     struct link_queue {
         struct link_run *first, *last;
         size_t bytes;
@@ -136,6 +136,16 @@ static inline size_t link_piece_bytes(const struct link_queues *queues)
 bool link_queues_add(struct link_queues *queues, struct buffer *messages, struct buffer *control);
 /* Queues a sealed frame, and takes the reference even if it fails. False: no memory. */
 bool link_queues_add_frame(struct link_queues *queues, struct frame *frame);
+/* Bytes that stay with their owner while they wait to be sent. */
+struct link_loan {
+    struct slice bytes;
+    void *owner;
+    void (*release)(void *owner);
+};
+/* Queues one message, whose body is `before` and the lent bytes and `after`. Takes the loan even if it fails.
+ * False: no memory. */
+bool link_queues_add_lent(struct link_queues *queues, enum link_message kind, struct slice before,
+                          struct link_loan loan, struct slice after);
 /* Takes a piece from each channel that has bytes, but from CHANNEL_STREAM only `with_stream`. Returns the
  * number of slices, at most LINK_PIECE_SLICES_MAX. They are valid until link_queues_end_send(). */
 #define LINK_PIECE_SLICES_MAX (IO_SEND_SLICES_MAX - 1)

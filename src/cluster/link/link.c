@@ -255,6 +255,23 @@ static bool needs_pieces(const struct cluster_link *link)
            (bytes > link_piece_bytes(&link->queues) && link->state == LINK_OPEN);
 }
 
+void link_end_with_loan(struct cluster_link *link, size_t begun, struct link_loan loan, struct slice after)
+{
+    struct buffer message = {0};
+    if (!link->out.failed) buffer_append(&message, link->out.begin + begun, buffer_len(&link->out) - begun);
+    if (!link->out.failed) buffer_truncate(&link->out, begun);
+    if (link->out.failed || message.failed || !link_queues_add(&link->queues, &link->out, &link->sending)) {
+        loan.release(loan.owner);
+        link->out.failed = true;
+    } else {
+        const size_t head_len = sizeof(struct message_head);
+        const struct slice before = {message.begin + head_len, buffer_len(&message) - head_len};
+        const uint8_t kind = (uint8_t)message.begin[offsetof(struct message_head, kind)];
+        link->out.failed = !link_queues_add_lent(&link->queues, kind, before, loan, after);
+    }
+    buffer_free(&message);
+}
+
 /* These two move the output into the next send, and return the number of its slices. */
 
 static int take_whole(struct cluster_link *link, struct io_slice *slices)

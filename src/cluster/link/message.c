@@ -11,13 +11,22 @@ static uint32_t sum_head(const struct message_head *head)
     return crc32c(0, head, offsetof(struct message_head, head_sum));
 }
 
-struct message_head link_message_head(enum link_message kind, struct slice body)
+struct message_head link_message_head_of_parts(enum link_message kind, const struct slice *parts,
+                                               size_t count)
 {
-    CHECK(body.len <= UINT32_MAX);
-    struct message_head head = {
-        .len = (uint32_t)body.len, .kind = (uint8_t)kind, .body_sum = crc32c(0, body.ptr, body.len)};
+    struct message_head head = {.kind = (uint8_t)kind};
+    for (const struct slice *part = parts; part < parts + count; part++) {
+        CHECK(part->len <= UINT32_MAX - head.len);
+        head.len += (uint32_t)part->len;
+        head.body_sum = crc32c(head.body_sum, part->ptr, part->len);
+    }
     head.head_sum = sum_head(&head);
     return head;
+}
+
+struct message_head link_message_head(enum link_message kind, struct slice body)
+{
+    return link_message_head_of_parts(kind, &body, 1);
 }
 
 struct message_head link_piece_head(enum link_message kind, uint32_t len)

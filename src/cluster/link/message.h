@@ -103,6 +103,8 @@ void link_message_end(struct buffer *out, size_t begun);
 void link_message_seal(uint8_t *message, size_t len, enum link_message kind);
 void link_message_set_kind(uint8_t *message, enum link_message kind); /* it is sealed, and stays so */
 struct message_head link_message_head(enum link_message kind, struct slice body);
+struct message_head link_message_head_of_parts(enum link_message kind, const struct slice *parts,
+                                               size_t count);
 struct message_head link_piece_head(enum link_message kind, uint32_t len); /* its `body_sum` is 0 */
 bool link_message_head_is_sound(const struct message_head *head);
 

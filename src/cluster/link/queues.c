@@ -13,11 +13,11 @@ struct link_chunk {
     char *memory;
 };
 
-/* Consecutive messages of one channel. They lie in a frame, in a chunk, or in `copy`. */
+/* Consecutive bytes of one channel. They lie in a loan, in a chunk, or in `copy`. */
 struct link_run {
     struct link_run *next;
     struct slice rest; /* not yet in a piece */
-    struct frame *frame;
+    struct link_loan loan;
     struct link_chunk *chunk;
     size_t copied_bytes;
     char copy[];
@@ -25,7 +25,7 @@ struct link_run {
 
 static void free_run(struct link_queues *queues, struct link_run *run)
 {
-    if (run->frame) frame_release(run->frame);
+    if (run->loan.owner) run->loan.release(run->loan.owner);
     if (run->chunk && !--run->chunk->references) {
         queues->memory_bytes -= run->chunk->capacity;
         free(run->chunk->memory);
@@ -83,28 +83,71 @@ static bool is_partial(const struct link_queues *queues, enum link_channel chann
     return partial->have && !memcmp(&partial->head, message, sizeof partial->head);
 }
 
-/* If the receiver has the beginning of `bytes`, queues a LINK_REST in its place. False: no memory. */
-static bool skip_partial(struct link_queues *queues, enum link_channel channel, struct slice *bytes)
+/* If the receiver has the beginning of the message with this head, queues a LINK_REST in its place.
+ * `*skipped` becomes the length of that beginning. False: no memory. */
+static bool resume(struct link_queues *queues, enum link_channel channel, const void *message,
+                   size_t *skipped)
 {
     struct link_partial *partial = &queues->channels[channel].partial;
-    if (!is_partial(queues, channel, bytes->ptr)) return true;
+    *skipped = is_partial(queues, channel, message) ? partial->have : 0;
+    if (!*skipped) return true;
     const size_t rest = sizeof partial->head + partial->head.len - partial->have;
     const struct message_head head = link_piece_head(LINK_REST, (uint32_t)rest);
-    *bytes = (struct slice){bytes->ptr + partial->have, bytes->len - partial->have};
     partial->have = 0;
     return append(queues, channel, (struct slice){(const char *)&head, sizeof head}, true) != NULL;
 }
 
+static struct slice skip(struct slice bytes, size_t *skipped)
+{
+    const size_t len = *skipped < bytes.len ? *skipped : bytes.len;
+    *skipped -= len;
+    return (struct slice){bytes.ptr + len, bytes.len - len};
+}
+
+static bool add_copy(struct link_queues *queues, enum link_channel channel, struct slice bytes)
+{
+    return !bytes.len || append(queues, channel, bytes, true);
+}
+
+/* Queues the lent bytes if all before them has been queued, and releases the loan otherwise. */
+static bool add_loan(struct link_queues *queues, enum link_channel channel, struct link_loan loan,
+                     bool has_memory)
+{
+    struct link_run *run = has_memory && loan.bytes.len ? append(queues, channel, loan.bytes, false) : NULL;
+    if (run)
+        run->loan = loan;
+    else
+        loan.release(loan.owner);
+    return run || (has_memory && !loan.bytes.len);
+}
+
+static void release_frame(void *frame)
+{
+    frame_release(frame);
+}
+
 bool link_queues_add_frame(struct link_queues *queues, struct frame *frame)
 {
-    struct slice bytes = {(const char *)frame->message, frame->len};
-    struct link_run *run =
-        skip_partial(queues, CHANNEL_STREAM, &bytes) ? append(queues, CHANNEL_STREAM, bytes, false) : NULL;
-    if (run)
-        run->frame = frame;
-    else
-        frame_release(frame);
-    return run != NULL;
+    size_t skipped;
+    const bool has_memory = resume(queues, CHANNEL_STREAM, frame->message, &skipped);
+    const struct slice bytes = skip((struct slice){(const char *)frame->message, frame->len}, &skipped);
+    return add_loan(queues, CHANNEL_STREAM, (struct link_loan){bytes, frame, release_frame}, has_memory);
+}
+
+bool link_queues_add_lent(struct link_queues *queues, enum link_message kind, struct slice before,
+                          struct link_loan loan, struct slice after)
+{
+    const enum link_channel channel = link_channel_of(kind);
+    const struct slice parts[] = {before, loan.bytes, after};
+    if (before.len + loan.bytes.len + after.len > UINT32_MAX) return add_loan(queues, channel, loan, false);
+    const struct message_head head = link_message_head_of_parts(kind, parts, ARRAY_LEN(parts));
+    size_t skipped;
+    const bool has_memory =
+        resume(queues, channel, &head, &skipped) &&
+        add_copy(queues, channel, skip((struct slice){(const char *)&head, sizeof head}, &skipped)) &&
+        add_copy(queues, channel, skip(before, &skipped));
+    loan.bytes = skip(loan.bytes, &skipped);
+    return add_loan(queues, channel, loan, has_memory) && add_copy(queues, channel, skip(after, &skipped));
 }
 
 /* The leading messages that have one channel. Only the first of them can be partial. */
@@ -149,14 +192,16 @@ bool link_queues_add(struct link_queues *queues, struct buffer *messages, struct
         enum link_channel channel = CHANNEL_CONTROL;
         struct slice run = first_run(queues, rest, &channel);
         rest = (struct slice){rest.ptr + run.len, rest.len - run.len};
-        if (channel == CHANNEL_CONTROL)
+        if (channel == CHANNEL_CONTROL) {
             buffer_append(control, run.ptr, run.len);
-        else if (!skip_partial(queues, channel, &run))
-            has_memory = false;
-        else if (run.len <= COPIED_MAX)
-            has_memory = append(queues, channel, run, true) != NULL;
-        else
-            has_memory = add_long_run(queues, channel, run, messages, &chunk);
+            continue;
+        }
+        size_t skipped;
+        has_memory = resume(queues, channel, run.ptr, &skipped);
+        run = skip(run, &skipped);
+        has_memory =
+            has_memory && (run.len <= COPIED_MAX ? add_copy(queues, channel, run)
+                                                 : add_long_run(queues, channel, run, messages, &chunk));
     }
     if (chunk) buffer_init(messages);
     buffer_clear(messages);

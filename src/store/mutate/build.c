@@ -65,7 +65,7 @@ static bool replace_item(struct entry *entry, const struct build *build, int64_t
     return true;
 }
 
-int build_store_until(struct build *build, struct entry *entry, int64_t deadline_ms)
+int build_place(struct build *build, struct entry *entry, int64_t deadline_ms)
 {
     CHECK(build->value.slab == &entry->partition->slab);
     /* A hash whose fields have deadlines needs its place in the wheel even if the key has none. */
@@ -80,8 +80,14 @@ int build_store_until(struct build *build, struct entry *entry, int64_t deadline
     entry_count_timed_hash(entry, false);
     if (earliest_ms != INT64_MAX && !MUTANT(copy_field_ttl_on_key))
         CHECK(entry_set_deadline(entry, deadline_ms));
-    mutate_key_stored(entry);
     return VALUE_OK;
+}
+
+int build_store_until(struct build *build, struct entry *entry, int64_t deadline_ms)
+{
+    const int result = build_place(build, entry, deadline_ms);
+    if (result == VALUE_OK) mutate_key_stored(entry);
+    return result;
 }
 
 int build_store(struct build *build, struct entry *entry)

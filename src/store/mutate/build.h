@@ -35,6 +35,8 @@ void build_begin(struct build *build, struct partition *partition, enum item_typ
 int build_store(struct build *build, struct entry *entry);
 /* The same with a deadline for the key (or ITEM_NO_DEADLINE). */
 int build_store_until(struct build *build, struct entry *entry, int64_t deadline_ms);
+/* The same without a record: the caller owes mutate_key_stored(). */
+int build_place(struct build *build, struct entry *entry, int64_t deadline_ms);
 /* Frees what was built. */
 void build_drop(struct build *build);
 

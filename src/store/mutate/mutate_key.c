@@ -100,7 +100,7 @@ int mutate_key_copy(const struct entry *from, struct entry *to)
 }
 
 /* Gives `to`, of the same partition, a value whose nodes are those of `from`: whatever its size, only its
- * inline area is copied. */
+ * inline area is copied. Emits nothing. */
 static int share_value(const struct entry *from, struct entry *to)
 {
     int64_t deadline_ms = item_deadline(from->item);
@@ -112,10 +112,23 @@ static int share_value(const struct entry *from, struct entry *to)
     struct build build;
     build_begin(&build, to->partition, item_type(from->item), from->value.len, NULL);
     memcpy(build.area, from->value.bytes, from->value.len);
-    return build_store_until(&build, to, deadline_ms);
+    return build_place(&build, to, deadline_ms);
 }
 
-/* The value takes the target's place in one step; then the source goes. */
+static void emit_shared_value(struct entry *entry)
+{
+    if (item_representation(entry->item) != ITEM_LARGE) {
+        mutate_key_stored(entry);
+        return;
+    }
+    char scratch[NUMBER_I64_MAX + 1];
+    int64_t deadline_ms = item_deadline(entry->item);
+    entry_emit(entry, RECORD_STRING_SET,
+               (struct slice[]){entry_string(entry, scratch), record_int(&deadline_ms)}, 2);
+}
+
+/* The value takes the target's place in one step; then the source goes. The records of a value that is
+ * handed over follow the source's deletion, so that whoever applies them holds it only once. */
 int mutate_key_rename(struct entry *from, struct entry *to)
 {
     CHECK(from->item);
@@ -129,8 +142,13 @@ int mutate_key_rename(struct entry *from, struct entry *to)
     if (result != VALUE_OK) return result;
     entry_find(from, from_partition, &from_key); /* the new item may have moved its slot */
     if (shares) entry_disown_value(from);
+    if (shares) mutate_unit_begin(to_partition->env);
     result = mutate_key_delete(from, RECORD_DELETED);
-    if (entry_find(to, to_partition, &to_key)) usage_copy(to->item, &usage);
+    if (entry_find(to, to_partition, &to_key)) {
+        if (shares) emit_shared_value(to);
+        usage_copy(to->item, &usage);
+    }
+    if (shares) mutate_unit_end(to_partition->env);
     usage_note_change(to);
     return result;
 }

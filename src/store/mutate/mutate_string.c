@@ -197,11 +197,7 @@ int mutate_string_set_as(struct entry *entry, struct slice value, enum item_repr
 int mutate_string_adopt(struct entry *entry, const struct item_large *large, int64_t deadline_ms)
 {
     struct shape shape = {ITEM_LARGE, sizeof *large, large, 0, false};
-    if (!store_shape(entry, &shape, deadline_ms)) return VALUE_NO_MEMORY;
-    struct slice value = {slab_ptr(&entry->partition->slab, large->bytes), large->len};
-    struct slice args[2] = {value, record_int(&deadline_ms)};
-    entry_emit(entry, RECORD_STRING_SET, args, 2);
-    return VALUE_OK;
+    return store_shape(entry, &shape, deadline_ms) ? VALUE_OK : VALUE_NO_MEMORY;
 }
 
 static struct shape shape_raw(struct slice value)

@@ -17,6 +17,15 @@ static enum apply_result delete_key(struct entry *entry, enum record_delete_reas
     return APPLY_DONE;
 }
 
+/* The elements of a large value follow. They reuse the memory of what it replaces or was renamed from. */
+static enum apply_result make_way(struct entry *entry)
+{
+    const enum apply_result result = delete_key(entry, RECORD_OVERWRITTEN);
+    if (entry->partition->env->config->maxmemory_bytes)
+        while (partition_free_some(entry->partition, UINT32_MAX)) continue;
+    return result;
+}
+
 static enum apply_result apply_key(struct entry *entry, const struct record *record)
 {
     int64_t number = record_arg_int(record, record->args_count - 1);
@@ -26,7 +35,7 @@ static enum apply_result apply_key(struct entry *entry, const struct record *rec
         if (!entry->item) return APPLY_CORRUPT;
         return apply_result_of(mutate_key_expire(entry, number));
     }
-    if (record->args[0].len == 0) return delete_key(entry, RECORD_OVERWRITTEN); /* its elements follow */
+    if (record->args[0].len == 0) return make_way(entry);
     switch (rdb_object_restore_exact(entry, record->args[0], number)) {
     case RDB_OK: return APPLY_DONE;
     case RDB_NO_MEMORY: return APPLY_NO_MEMORY;

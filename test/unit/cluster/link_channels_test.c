@@ -150,6 +150,16 @@ static void send_once(struct pair *pair, bool with_stream)
     assert_int_equal(receive(pair, true, &wire), LINK_READ_ALL);
 }
 
+static void lend_message(struct pair *pair, enum link_channel channel, size_t len)
+{
+    const char *body = make_message(pair, channel, len).ptr + HEAD_BYTES;
+    const size_t from = prng_below(&pair->prng, len), to = from + prng_below(&pair->prng, len - from + 1);
+    char *lent = memcpy(malloc(len), body + from, to - from);
+    assert_true(link_queues_add_lent(&pair->queues, kinds[channel], (struct slice){body, from},
+                                     (struct link_loan){{lent, to - from}, lent, free},
+                                     (struct slice){body + to, len - to}));
+}
+
 static void write_some(struct pair *pair, struct buffer *wire)
 {
     static const size_t sizes[] = {10, 3000, 40000, 200000};
@@ -158,6 +168,9 @@ static void write_some(struct pair *pair, struct buffer *wire)
     if (channel == CHANNEL_STREAM && prng_below(&pair->prng, 2)) {
         assert_true(link_queues_add(&pair->queues, &pair->out, wire));
         assert_true(link_queues_add_frame(&pair->queues, make_frame(pair, len)));
+    } else if (channel == CHANNEL_HOME && prng_below(&pair->prng, 2)) {
+        assert_true(link_queues_add(&pair->queues, &pair->out, wire));
+        lend_message(pair, channel, len);
     } else {
         write_message(pair, channel, len);
     }
