@@ -9,7 +9,8 @@
 
 #include <stdio.h>
 
-#define RETRY_S 5 /* between two tries of a rule */
+#define USUAL_REWRITE_BYTES (64U << 20)
+#define RETRY_S             5 /* between two tries of a rule */
 
 static struct log *log_of(struct command_context *ctx)
 {
@@ -129,12 +130,19 @@ static bool is_due(const struct config *config, uint64_t changes, int64_t since_
     return false;
 }
 
+/* The usual minimum would make the WAL of a small node several times the size of its data. */
+static uint64_t least_rewritten_bytes(const struct config *config)
+{
+    const uint64_t least = (uint64_t)config->auto_aof_rewrite_min_size, maxmemory = config->maxmemory_bytes;
+    return maxmemory && maxmemory < least && least <= USUAL_REWRITE_BYTES ? maxmemory : least;
+}
+
 /* The log has grown by so much over its image. */
 static bool is_bloated(const struct config *config, struct log *log)
 {
     uint64_t image = atomic_load(&log->report.image_bytes), bytes = atomic_load(&log->report.log_bytes);
     return persist_logs(config) && config->auto_aof_rewrite_percentage &&
-           bytes >= (uint64_t)config->auto_aof_rewrite_min_size &&
+           bytes >= least_rewritten_bytes(config) &&
            bytes >= image / 100 * (uint64_t)config->auto_aof_rewrite_percentage;
 }
 

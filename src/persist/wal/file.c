@@ -131,7 +131,7 @@ void log_file_begin(struct log *log, struct log_file *file, log_then *then)
     file->made_as = file->name;
     file->made_as.is_new = true;
     bool is_spare = !file->name.is_image && log_spare_take(log, &file->made_as);
-    if (!file->name.is_image) log->spares.written_bytes = is_spare ? log->segment_bytes : 0;
+    if (!file->name.is_image) log->spares.written_bytes = is_spare ? log_segment_bytes(log) : 0;
     log_name_write(&file->made_as, log->folder, path);
     ask(log, file, then, opened);
     file->file =

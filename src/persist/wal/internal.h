@@ -53,6 +53,7 @@ bool log_image_is_asked(const struct log *log); /* one that has not begun */
 void log_tell_size(struct log *log); /* INFO, and who decides whether a new image is due */
 void log_note_mode(struct log *log, enum log_mode mode); /* the run has its image: see mode.h */
 void log_note_extent(struct log *log);                   /* the same */
+uint64_t log_segment_bytes(const struct log *log); /* of a full one; less on a node with little memory */
 void log_set_gates(struct log *log);
 void log_set_synced(struct log *log, uint64_t epoch);
 void log_fail(struct log *log, const char *what, int64_t error);

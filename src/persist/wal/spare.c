@@ -51,8 +51,9 @@ static void retired(struct log *log, int64_t result)
 
 bool log_spare_keep(struct log *log, const struct log_name *name, uint64_t bytes)
 {
-    if (!wants(log) || name->is_image || bytes < log->segment_bytes || log->spares.count == LOG_SPARES_MAX)
-        return false;
+    const uint64_t full = log_segment_bytes(log);
+    const bool fits = bytes >= full && (full == log->segment_bytes || bytes < 2 * full);
+    if (!wants(log) || name->is_image || !fits || log->spares.count == LOG_SPARES_MAX) return false;
     if (name->is_new) {
         add(log, *name); /* of an earlier start */
     } else {
@@ -76,13 +77,12 @@ bool log_spare_extend(struct log *log)
 {
     struct log_file *file = &log->segment;
     struct log_spares *spares = &log->spares;
+    const uint64_t full = log_segment_bytes(log);
     const uint64_t from = spares->written_bytes > file->bytes ? spares->written_bytes : file->bytes;
     if (atomic_load(&log->fsync) != CONFIG_FSYNC_ALWAYS || file->bytes < SMALL_BYTES ||
-        spares->last_write_bytes > SMALL_BYTES || from > file->bytes + SMALL_BYTES ||
-        from >= log->segment_bytes)
+        spares->last_write_bytes > SMALL_BYTES || from > file->bytes + SMALL_BYTES || from >= full)
         return false;
-    const uint64_t len =
-        log->segment_bytes - from < LOG_ZEROS_MAX ? log->segment_bytes - from : LOG_ZEROS_MAX;
+    const uint64_t len = full - from < LOG_ZEROS_MAX ? full - from : LOG_ZEROS_MAX;
     spares->written_bytes = from + len;
     log_file_write_zeros(log, file, from, len, wrote_zeros);
     return true;
