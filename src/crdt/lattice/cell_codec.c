@@ -78,6 +78,23 @@ void cell_write(const struct cell *cell, const struct cell_shown *shown, struct 
     write_expiry(cell->expiry, cell->count ? last_dot_of(&cell->entries[cell->count - 1]) : 0, shown, out);
 }
 
+size_t cell_base_head_len(size_t base_len)
+{
+    return 1 + sizeof(uint64_t) + varint_size(base_len);
+}
+
+void cell_write_without_base(const struct cell *cell, struct buffer *out)
+{
+    struct cell rest = *cell;
+    DCHECK(cell->count > 1 && cell->entries[0].kind == CELL_VALUE);
+    write_byte(out, CELL_VALUE);
+    write_word(out, cell->entries[0].dot);
+    write_varint(out, cell->entries[0].value.len);
+    rest.entries++;
+    rest.count--;
+    cell_write(&rest, NULL, out);
+}
+
 void cell_write_string(const struct cell *cell, struct buffer *out)
 {
     size_t mark = write_string_open(out);

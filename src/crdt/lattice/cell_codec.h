@@ -25,6 +25,10 @@ struct cell_shown {
 void cell_write(const struct cell *cell, const struct cell_shown *shown, struct buffer *out);
 void cell_write_string(const struct cell *cell, struct buffer *out); /* alone, with its length in front */
 void cell_write_entry(const struct cell_entry *entry, struct buffer *out);
+/* As cell_write(), but leaves out the *base*: the payload of the first of several entries, a VALUE. */
+void cell_write_without_base(const struct cell *cell, struct buffer *out);
+#define CELL_BASE_HEAD_MAX 19
+size_t cell_base_head_len(size_t base_len); /* what comes before it */
 /* Adds all items up to the reader's end. */
 void cell_read(struct cell *cell, struct reader *reader, const struct cell_shown *shown);
 

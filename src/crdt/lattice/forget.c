@@ -231,6 +231,18 @@ bool forget_superseded(struct cell *cell, const struct stability *stability, boo
     return drop_counted(cell, stability) || has_changed;
 }
 
+bool forget_all_edits(struct cell *cell, const struct stability *stability, struct slice shown)
+{
+    if (!cell->count || !are_all_covered(cell, cell->count, &stability->stable)) return false;
+    const struct cell_entry last = cell->entries[cell->count - 1];
+    if (last.kind != CELL_EDIT || edit_is_union(last.value)) return false;
+    for (uint32_t i = 0; i < cell->count; i++)
+        if (cell->entries[i].kind != CELL_VALUE && cell->entries[i].kind != CELL_EDIT) return false;
+    cell->entries[0] = (struct cell_entry){.kind = CELL_VALUE, .dot = last.dot, .value = shown};
+    cell->count = 1;
+    return true;
+}
+
 bool forget_is_done(const struct cell *cell)
 {
     unsigned texts = 0;

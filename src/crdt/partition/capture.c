@@ -16,7 +16,8 @@
 #include "crdt/partition/types/nested.h"
 #include "types/list.h"
 
-#define REPEATED_MAX 128 /* remains of a key */
+#define REPEATED_MAX 128  /* remains of a key */
+#define BASE_BYTES   1024 /* a longer string is stashed in the side table */
 
 /* ---- hooks of the store ---- */
 
@@ -35,6 +36,7 @@ static void begin_stash(struct crdt *crdt, const struct entry *entry, int kind, 
     stash->db = entry->key.db;
     stash->name_hash = name.len ? hash_bytes(name.ptr, name.len, 0) : 0;
     stash->meta_len = 0;
+    if (UNLIKELY(stash->has_base)) side_drop_base(crdt);
     buffer_clear(&stash->bytes);
 }
 
@@ -56,6 +58,8 @@ static void stash_cell(struct crdt *crdt, const struct entry *entry, struct slic
     if (type == ITEM_STRING) {
         if (!key_has_own_cell(entry->item)) return; /* the side table has the value */
         shown.cell.value = entry_string(entry, k.digits);
+        if (needs_value && shown.cell.value.len > BASE_BYTES && side_stash_base(crdt, shown.cell.value))
+            return;
     } else {
         if (!shown_find(&k, type, name, &shown)) return;
         memcpy(stash->meta, shown.meta.ptr, shown.meta.len);

@@ -27,6 +27,7 @@ static void read_old_cell(struct writing *w)
     k->failed |= stash->bytes.failed;
     w->is_new_element = type != ITEM_STRING && stash->meta_len == 0;
     w->shown.cell = (struct cell_shown){buffer_contents(&stash->bytes), stash->expires_at_ms};
+    if (stash->has_base) w->shown.cell.value = side_get_base(k->crdt);
     w->shown.meta = (struct slice){(const char *)stash->meta, stash->meta_len};
     if (type == ITEM_STRING)
         cell_decode(&w->mine, (struct slice){(const char *)k->own, k->own_len}, &w->shown.cell);

@@ -53,7 +53,6 @@ static bool is_finished(enum item_type type, struct slice name, const struct cel
 
 static void put_hidden_string(struct open_key *k, const struct cell *cell)
 {
-    struct buffer *encoded = &k->crdt->encoded;
     edits_drop_index(k);
     k->note.text_stability = 0;
     if (!cell || cell->count == 0) {
@@ -63,13 +62,11 @@ static void put_hidden_string(struct open_key *k, const struct cell *cell)
         k->note.has_text_work = false;
         return;
     }
-    buffer_clear(encoded);
-    cell_write(cell, NULL, encoded);
     uint64_t tip = cell->entries[cell->count - 1].dot;
     k->note.text_tip = show_newest_dot(cell) == tip && !cell_has_kind(cell, CELL_SUM) ? tip : 0;
     k->note.entries[ITEM_STRING] = 1;
     k->note.has_text_work = !forget_is_done(cell);
-    k->failed |= encoded->failed || !side_set(k->crdt, SIDE_STRING, &k->key, buffer_contents(encoded));
+    k->failed |= !side_set_string(k->crdt, &k->key, cell);
 }
 
 /* True: the tier had the cell. */
@@ -162,6 +159,23 @@ static bool annotate_own(struct open_key *k, enum item_type type, const struct c
     k->own_len = fits ? (uint8_t)buffer_len(encoded) : 0;
     if (fits) memcpy(k->own, encoded->begin, k->own_len);
     return fits;
+}
+
+bool cells_fold_to_shown(struct open_key *k)
+{
+    struct cell cell;
+    char digits[NUMBER_I64_MAX + 1];
+    if (!k->note.text_tip || k->note.owes_replay || !key_shows(k, ITEM_STRING)) return false;
+    cell_init(&cell, k->crdt->origins);
+    cells_get_hidden(k, ITEM_STRING, SLICE(""), &cell);
+    const bool folds =
+        !cell.failed && forget_all_edits(&cell, &k->crdt->stability, entry_string(k->entry, digits));
+    if (folds) {
+        k->is_unchanged = false;
+        cells_put_hidden(k, ITEM_STRING, SLICE(""), annotate_own(k, ITEM_STRING, &cell) ? NULL : &cell);
+    }
+    cell_free(&cell);
+    return folds;
 }
 
 /* An item that began with one cell would lack the hidden ones of its type. cells_choose_type() shows them

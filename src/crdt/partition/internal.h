@@ -67,7 +67,9 @@ struct stash {
     enum { STASH_NONE, STASH_CELL, STASH_RANGE, STASH_CELLS, STASH_VALUE, STASH_EDITED, STASH_CREATION } kind;
     struct buffer bytes; /* the cell's value, or named cells */
     uint64_t key_hash, name_hash;
+    size_t base_len;
     uint8_t db;
+    bool has_base; /* the value is not in `bytes`: see side_stash_base() */
     uint8_t meta_len;
     uint8_t meta[META_MAX];
     int64_t expires_at_ms;
@@ -434,7 +436,8 @@ enum side_record {
     SIDE_CELLS = '0', /* plus the tier */
     SIDE_EDITS = 'E',
     SIDE_GROUPS = 'G',
-    SIDE_EXPOSED = 'X'
+    SIDE_EXPOSED = 'X',
+    SIDE_BASE = 'B'
 };
 
 /* Slices live until the side table changes. What allocates returns false without memory. */
@@ -444,6 +447,13 @@ bool side_append(struct crdt *crdt, enum side_record record, const struct key *k
 void side_remove(struct crdt *crdt, enum side_record record, const struct key *key);
 void side_remove_key(struct crdt *crdt, const struct key *key); /* all its records but the note */
 void side_remove_group_indexes(struct crdt *crdt, const struct key *key);
+/* The text of a long string before its first edit, which the string's hidden cell will begin with. It is copied
+ * once, to where that cell will be, and stays until the cell takes it or it is dropped. */
+bool side_stash_base(struct crdt *crdt, struct slice text);
+struct slice side_get_base(struct crdt *crdt);
+void side_drop_base(struct crdt *crdt);
+/* Stores a string's cell. It takes the stashed base if its first entry has borrowed that. */
+bool side_set_string(struct crdt *crdt, const struct key *key, const struct cell *cell);
 /* The fields of an index. An empty `value` removes one. */
 bool side_get_field(struct crdt *crdt, enum side_record record, const struct key *key, struct slice field,
                     struct slice *value);
@@ -565,6 +575,8 @@ void cells_put(struct open_key *k, enum item_type type, struct slice name, struc
 /* `cell` NULL: it is in the side table no more. The second is for a cell that only moves. */
 void cells_put_hidden(struct open_key *k, enum item_type type, struct slice name, const struct cell *cell);
 void cells_store_hidden(struct open_key *k, enum item_type type, struct slice name, const struct cell *cell);
+/* If all edits of a string that shows are stable, folds them without copying it. False: nothing has changed. */
+bool cells_fold_to_shown(struct open_key *k);
 void cells_put_each(struct open_key *k, struct slice named_cells);
 enum cells_which {
     CELLS_NONE,

@@ -121,6 +121,7 @@ void crdt_commit(struct crdt *crdt)
 {
     if (UNLIKELY(crdt->is_paused)) return; /* it has made no change of its own, and needs its buffers */
     crdt->stash.kind = STASH_NONE;
+    if (UNLIKELY(crdt->stash.has_base)) side_drop_base(crdt);
     if (UNLIKELY(crdt->expected != NULL)) removed_cancel(crdt);
     if (UNLIKELY(buffer_len(&crdt->deferred) || crdt->has_failed)) {
         finish_deferred(crdt);

@@ -8,6 +8,8 @@
  *     SIDE_GROUPS   a hash: the names of the hidden pending cells of consumer groups (stream/group.c)
  *     SIDE_EXPOSED  a hash: alias of an origin -> its newest dot in an exposed pending cell (likewise)
  *
+ * SIDE_BASE belongs to no key, and lasts only while a change is captured.
+ *
  * The indexes follow from the cells, and are neither stored nor sent. */
 #include "crdt/partition/large/removed.h"
 
@@ -65,6 +67,65 @@ void side_remove(struct crdt *crdt, enum side_record record, const struct key *k
 {
     struct entry entry;
     if (find(crdt, record, key, 0, &entry)) mutate_key_delete(&entry, RECORD_DELETED);
+}
+
+static const struct key no_key = {.name = {"", 0}};
+
+/* An append leaves room for the edits. */
+bool side_stash_base(struct crdt *crdt, struct slice text)
+{
+    const char head[CELL_BASE_HEAD_MAX] = {0};
+    crdt->stash.has_base = true;
+    if (side_set(crdt, SIDE_BASE, &no_key, (struct slice){head, cell_base_head_len(text.len)}) &&
+        side_append(crdt, SIDE_BASE, &no_key, text)) {
+        crdt->stash.base_len = text.len;
+        return true;
+    }
+    side_drop_base(crdt);
+    return false;
+}
+
+struct slice side_get_base(struct crdt *crdt)
+{
+    struct slice bytes;
+    CHECK(crdt->stash.has_base && side_get(crdt, SIDE_BASE, &no_key, &bytes));
+    return (struct slice){bytes.ptr + bytes.len - crdt->stash.base_len, crdt->stash.base_len};
+}
+
+void side_drop_base(struct crdt *crdt)
+{
+    if (crdt->stash.has_base) side_remove(crdt, SIDE_BASE, &no_key);
+    crdt->stash.has_base = false;
+}
+
+static bool borrows_base(struct crdt *crdt, const struct cell *cell)
+{
+    if (!crdt->stash.has_base || cell->count < 2 || cell->entries[0].kind != CELL_VALUE) return false;
+    const struct slice base = side_get_base(crdt), first = cell->entries[0].value;
+    return first.ptr == base.ptr && first.len == base.len;
+}
+
+bool side_set_string(struct crdt *crdt, const struct key *key, const struct cell *cell)
+{
+    struct buffer *encoded = &crdt->encoded;
+    struct entry base, target;
+    buffer_clear(encoded);
+    if (!borrows_base(crdt, cell)) {
+        cell_write(cell, NULL, encoded);
+        return !encoded->failed && side_set(crdt, SIDE_STRING, key, buffer_contents(encoded));
+    }
+    cell_write_without_base(cell, encoded);
+    if (encoded->failed) return false;
+    const size_t head_len = cell_base_head_len(crdt->stash.base_len);
+    find(crdt, SIDE_BASE, &no_key, 0, &base);
+    if (mutate_string_write(&base, 0, (struct slice){encoded->begin, head_len}) != VALUE_OK ||
+        mutate_string_append(
+            &base, (struct slice){encoded->begin + head_len, buffer_len(encoded) - head_len}) != VALUE_OK)
+        return false;
+    base.key.name = (struct slice){&(const char){SIDE_BASE}, 1}; /* the next find() overwrites its name */
+    find(crdt, SIDE_STRING, key, 0, &target);
+    crdt->stash.has_base = crdt->side_name.failed || mutate_key_rename(&base, &target) != VALUE_OK;
+    return !crdt->stash.has_base;
 }
 
 void side_remove_group_indexes(struct crdt *crdt, const struct key *key)

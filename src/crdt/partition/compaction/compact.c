@@ -21,9 +21,9 @@
 #define KEYS_PER_HINT   8 /* hints alone begin a pass if there are this few keys for each */
 
 #define LONG_STRING_BYTES  (64U << 10)
-#define EDITS_SHARE        32U   /* a long string's edits are folded once they take 1/32 of its size, */
-#define BYTES_PER_QUIET_MS 1024U /* or once none has come for a second per megabyte, */
-#define QUIET_MS_MAX       30000 /* or for this long */
+#define EDITS_SHARE        32U    /* a long string's edits are folded once they take 1/32 of its size, */
+#define BYTES_PER_QUIET_MS 20480U /* or once none has come for a second per 20 MB, */
+#define QUIET_MS_MAX       30000  /* or for this long */
 
 /* ---- stability ---- */
 
@@ -232,8 +232,8 @@ static bool needs_slices(const struct open_key *k)
                                   k->crdt->node->large_cells;
 }
 
-/* Folding edits copies the string, and so does the next edit after that. A long one that is still being
- * edited therefore waits until enough edits share that cost. */
+/* The first edit after a fold copies the string. A long one that is still being edited therefore waits until
+ * enough edits share that cost. */
 static bool postpones_string(struct open_key *k)
 {
     struct crdt *crdt = k->crdt;
@@ -280,6 +280,10 @@ static void compact_cells(struct open_key *k, struct outcome *outcome)
     const uint32_t digest = k->note.text_tip ? digest_for_text(&k->crdt->stability) : 0;
     const bool is_in_vain = digest && digest == k->note.text_stability;
     if (!pass.has_rival && (is_in_vain || postpones_string(k))) which &= ~CELLS_STRING;
+    if (which & CELLS_STRING && !has_other_types && cells_fold_to_shown(k)) {
+        outcome->has_string = true;
+        which &= ~CELLS_STRING;
+    }
     cells_edit(k, which, compact_cell, &pass);
     if (which & CELLS_STRING && !pass.has_rival && k->is_unchanged) k->note.text_stability = digest;
 }
