@@ -77,7 +77,6 @@ void status_publish_table(struct cluster_thread *t)
     }
     atomic_store(&t->shared->protocol, member_table_protocol(&t->status->table));
     atomic_store(&t->shared->rules, member_table_rules(&t->status->table));
-    atomic_store(&t->shared->crdt.marks_writes, member_table_rules(&t->status->table) >= PROTOCOL_0_5);
     atomic_store(&t->shared->id, t->status->table.cluster_id);
     atomic_store(&t->shared->state, (uint8_t)t->status->state);
 }

@@ -105,6 +105,7 @@ struct membership {
     const uint8_t *relays;                /* the same */
     unsigned awaited_source;              /* the same */
     uint64_t far, hinted, barred_sources; /* the same */
+    bool defers_rules;                    /* the same */
     uint64_t was_presumed;                /* at the last report */
     bool has_repaired, has_left, is_over_backlog, lacks_data;
     struct repair repair;

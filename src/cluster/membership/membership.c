@@ -206,12 +206,14 @@ static void require_oldest_protocol(struct membership *m)
  * yet be introduced to some. */
 static void start_new_rules(struct membership *m)
 {
-    struct member_table *table = &m->status.table;
-    if (m->options.newest_rule <= member_table_rules(table) || m->status.state != MEMBERSHIP_SERVING) return;
-    if (!m->status.has_all_seeds || !(m->status.nodes & ~node_bit(own_node(m)))) return;
-    const unsigned common = member_table_protocol(table);
-    if (common == member_table_rules(table)) return;
-    table->rules = common < m->options.newest_rule ? (uint16_t)common : m->options.newest_rule;
+    struct membership_status *status = &m->status;
+    const unsigned common = member_table_protocol(&status->table), rules = member_table_rules(&status->table);
+    const unsigned known = common < m->options.newest_rule ? common : m->options.newest_rule;
+    const bool knows_all = status->state == MEMBERSHIP_SERVING && status->has_all_seeds &&
+                           status->nodes & ~node_bit(own_node(m));
+    status->usable_rules = knows_all && known > rules ? known : rules;
+    if (status->usable_rules == rules || m->defers_rules) return;
+    status->table.rules = (uint16_t)status->usable_rules;
     m->generation++;
 }
 
@@ -441,6 +443,7 @@ struct membership_effects membership_step(struct membership *m, const struct mem
     m->needed_links = event->needed_links;
     m->urgent_links = event->urgent_links;
     m->writers = event->writers;
+    m->defers_rules = event->defers_rules;
     m->far = event->far;
     m->hinted = event->hinted;
     m->barred_sources = event->barred_sources;

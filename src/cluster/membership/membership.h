@@ -179,6 +179,8 @@ struct membership_event {
      * which it must not repair; by node ID, the preferred relay. */
     uint64_t far, hinted, barred_sources;
     const uint8_t *relays; /* may be NULL */
+    bool
+        defers_rules; /* of every event: the new rules have not been used, so they need not be required yet */
     enum membership_state state;
     enum membership_cause cause;
     struct membership_hello hello;
@@ -231,6 +233,7 @@ struct membership_status {
     uint64_t presumed;                /* `members` that only the data names, as after a restore */
     uint64_t unreachable; /* `hinted`, and since then a dial has failed or the link has timed out */
     uint64_t synced_sources, failed_sources; /* by how the last repair over the open link has ended */
+    unsigned usable_rules;                   /* the table's, or newer ones that all members have */
     bool has_all_seeds;                      /* each has sent its table, has left, or is this node */
     bool has_other_seed;                     /* than this node; valid with `has_all_seeds` */
     bool drains;

@@ -3,9 +3,9 @@
  *  - A new message, or a new form of one. Each link speaks the lower of its two ends' versions, so send it
  *    only if the link's `protocol` has it.
  *  - A new rule of merging or voting, or a new form of frames and reports, which any member may relay. These
- *    must not differ between members. Raise PROTOCOL_NEWEST_RULE, and apply the rule only once the member
- *    table's `rules` have reached that version. That happens when all members speak it. It is never undone:
- *    `rules` are gossiped and saved, and a node with an older protocol is no longer linked.
+ *    must not differ between members. Raise PROTOCOL_NEWEST_RULE, and apply the rule only once all
+ *    members speak that version (`usable_rules`). Its first use raises the member table's `rules`. That is
+ *    never undone: they are gossiped and saved, and a node with an older protocol is no longer linked.
  *
  * Links reach back one release: PROTOCOL_OLDEST is the protocol of the previous one. A node always applies
  * its rules. So it raises `rules` to it when it serves, and peers of that release then apply them too. */
