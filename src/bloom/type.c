@@ -2,11 +2,14 @@
  * Tests: test/unit/crdt/crdt_bloom_test.c, test/blackbox/cluster/bloom_merge_test.py. */
 #include "bloom/type.h"
 
+#include <math.h>
+
 #include "bloom/formats.h"
 #include "store/internal.h"
 #include "store/replay/tell.h"
 
-#define RESENT_BYTES_MAX 8192 /* a replica gets a smaller filter whole, where that keeps its count exact */
+#define ESTIMATED_BITS_MIN 512
+#define RESENT_BYTES_MAX   8192 /* a replica gets a smaller filter whole, where that keeps its count exact */
 
 /* ---- snapshots ---- */
 
@@ -142,6 +145,18 @@ static uint64_t count_bytes(const struct value *filter)
     return bloom_totals_of(filter).bytes;
 }
 
+/* From the share of the bits that are set. A layer of a few items would say more about chance. */
+static struct error_rate estimate_error_rate(const struct value *filter)
+{
+    double right = 1, intended = 0;
+    BLOOM_EACH_LAYER(layer, filter) {
+        intended += layer->shape.error;
+        if (layer->modulus >= ESTIMATED_BITS_MIN)
+            right *= 1 - pow((double)layer->ones / (double)layer->modulus, layer->shape.hashes);
+    }
+    return (struct error_rate){1 - right, intended};
+}
+
 static const char *encoding(const struct value *filter)
 {
     return "raw";
@@ -154,6 +169,7 @@ const struct value_type bloom_value_type = {
     .encoding = encoding,
     .count = bloom_weight,
     .elements = count_items,
+    .error_rate = estimate_error_rate,
     .memory = bloom_memory,
     .free = bloom_free,
     .free_some = bloom_free_some,

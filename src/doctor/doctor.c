@@ -113,6 +113,7 @@ static const struct {
     [DOCTOR_ERROR_WAVE] = {"error-wave", doctor_error_wave},
     [DOCTOR_MEMORY_GROWTH] = {"memory-growth", doctor_memory_growth},
     [DOCTOR_HOME_LOSS] = {"home-loss", doctor_home_loss},
+    [DOCTOR_OVERFULL_FILTER] = {"overfull-filter", doctor_overfull_filter},
     [DOCTOR_NEEDS_HOME] = {"needs-home", doctor_needs_home},
     [DOCTOR_FEW_VOTERS] = {"few-voters", doctor_few_voters},
     [DOCTOR_SETTINGS_DRIFT] = {"settings-drift", doctor_settings_drift},

@@ -117,6 +117,13 @@ struct doctor_big_key {
     int64_t pending_since_us; /* since then these have been many; 0: they are not */
 };
 
+struct doctor_overfull {
+    uint64_t count; /* of the filters that are far above their error rate; the rest is about the worst */
+    struct doctor_name name;
+    double actual, intended;
+    int64_t since_us;
+};
+
 struct doctor_slow_command {
     const char *command; /* one pointer for each */
     bool has_key;
@@ -170,6 +177,7 @@ struct doctor_case {
     size_t big_key_count;
     const struct doctor_slow_command *slow;
     size_t slow_count;
+    struct doctor_overfull overfull;
     struct doctor_readers readers;
 
     /* How the node is now. */
@@ -254,6 +262,7 @@ enum doctor_cause {
     DOCTOR_ERROR_WAVE,
     DOCTOR_MEMORY_GROWTH,
     DOCTOR_HOME_LOSS,
+    DOCTOR_OVERFULL_FILTER,
     DOCTOR_NEEDS_HOME,
     DOCTOR_FEW_VOTERS,
     DOCTOR_SETTINGS_DRIFT,

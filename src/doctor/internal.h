@@ -43,7 +43,7 @@ int64_t doctor_usual_rate(const struct doctor_case *c, enum doctor_figure figure
 
 /* ---- the rules: each fills in its finding, or leaves it fine ---- */
 typedef void doctor_rule(const struct doctor_case *c, struct doctor_finding *f);
-doctor_rule doctor_hot_key, doctor_big_key, doctor_slow_command; /* keys.c */
+doctor_rule doctor_hot_key, doctor_big_key, doctor_slow_command, doctor_overfull_filter; /* keys.c */
 doctor_rule doctor_unread_output, doctor_connection_storm, doctor_client_limit, doctor_paused,
     doctor_memory_limit, doctor_eviction_wave, doctor_expiry_wave, doctor_lost_keys,
     doctor_overload;                                                    /* load.c */

@@ -232,3 +232,22 @@ void doctor_big_key(const struct doctor_case *c, struct doctor_finding *f)
     int64_t used = c->second_count ? c->seconds[c->second_count - 1][FIGURE_USED_BYTES] : 0;
     if ((int64_t)found->bytes > used / 2) f->explains |= CAUSE(MEMORY_LIMIT);
 }
+
+/* ---- overfull ---- */
+
+void doctor_overfull_filter(const struct doctor_case *c, struct doctor_finding *f)
+{
+    const struct doctor_overfull *overfull = &c->overfull;
+    if (!overfull->count) return;
+    f->severity = DOCTOR_WARNING;
+    f->since_us = overfull->since_us;
+    doctor_set_subject(f, ABOUT_KEY, &overfull->name);
+    doctor_say(f, "The Bloom filter ");
+    doctor_say_key(f, &overfull->name);
+    doctor_say(f, " wrongly finds about %.2g%% of absent items, where its layers allow %.2g%%.",
+               100 * overfull->actual, 100 * overfull->intended);
+    if (overfull->count > 1) doctor_say(f, " It is the worst of %s such filters.", COUNT(overfull->count));
+    f->advice =
+        "Several nodes have filled the same layer, and its bits cannot be cleared. Add the items to a new "
+        "filter that scales, or that is reserved for the items of all nodes.";
+}

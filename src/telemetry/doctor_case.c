@@ -43,6 +43,7 @@ struct part {
     size_t big_count, slow_count;
     struct doctor_big_key big[CENSUS_KEYS];
     struct doctor_slow_command slow[SLOW_MAX];
+    struct doctor_overfull overfull;
     struct doctor_readers readers;
     int64_t script_since_us;
     struct replica_report replica;
@@ -124,6 +125,9 @@ static void find_readers(const struct shard *shard, const struct session **at, s
 
 static void begin_part(struct shard *shard, struct part *part)
 {
+    const struct census_overfull overfull = census_overfull(shard);
+    part->overfull = (struct doctor_overfull){overfull.count, name_of(&overfull.worst), overfull.actual,
+                                              overfull.intended, overfull.since_us};
     copy_big(shard, part);
     copy_slow(shard, part);
     part->readers = (struct doctor_readers){0};
@@ -305,6 +309,10 @@ _Static_assert((int)DOCTOR_CPU_NS == HOT_CPU_NS && (int)DOCTOR_BYTES == HOT_BYTE
 static void add_part(struct gathered *g, const struct part *part, bool hides)
 {
     struct doctor_case *c = &g->examination.c;
+    const uint64_t overfull_count = c->overfull.count + part->overfull.count;
+    if (part->overfull.count && part->overfull.actual > c->overfull.actual) c->overfull = part->overfull;
+    c->overfull.count = overfull_count;
+    c->overfull.name.is_hidden = hides;
     for (size_t i = 0; i < part->big_count; i++) {
         g->big[c->big_key_count] = part->big[i];
         g->big[c->big_key_count++].name.is_hidden = hides;

@@ -18,6 +18,7 @@
 #define CREDIT_MAX_US  10000000
 #define LOOK_EVERY_US  1000000
 #define PREFIX_LEN_MAX 64
+#define OVERFULL_TIMES 5
 #define RARE_BYTES     (1u << 20) /* a key as big as this tells nothing of those that were not seen yet */
 #define SUSPECTS_MAX   (2 * CENSUS_KEYS)
 
@@ -39,6 +40,7 @@ struct census {
     int64_t used_bytes; /* the same; 0: it has begun a second time, and goes to its end */
     uint64_t totals[TALLY_MEASURES];
     struct tally prefixes;
+    struct census_overfull overfull;
     int64_t credit_us, credited_us; /* that it may spend fast; when that was added to */
     int64_t began_bytes;            /* the node's memory when the pass began */
     bool is_routine;                /* writes go on, but memory is about as it was for the last pass */
@@ -47,6 +49,7 @@ struct census {
     struct census_state state;
     bool knows_share; /* `done` is of the present one */
     struct census_prefixes done;
+    struct census_overfull done_overfull;
     size_t key_count;
     struct census_key keys[CENSUS_KEYS];
     /* keys to be looked at, before the pass goes on */
@@ -167,6 +170,25 @@ const struct census_key *census_biggest(const struct shard *shard, size_t *count
     return shard->key_census ? shard->key_census->keys : NULL;
 }
 
+/* ---- filters ---- */
+
+static void note_error_rate(struct census_overfull *overfull, const struct entry *entry)
+{
+    const struct error_rate rate = entry_type(entry)->error_rate(&entry->value);
+    if (rate.actual < OVERFULL_TIMES * rate.intended ||
+        (overfull->count++ && rate.actual <= overfull->actual))
+        return;
+    overfull->actual = rate.actual;
+    overfull->intended = rate.intended;
+    overfull->worst.db = entry->key.db;
+    tally_set_name(&overfull->worst, entry->key.name);
+}
+
+struct census_overfull census_overfull(const struct shard *shard)
+{
+    return shard->key_census ? shard->key_census->done_overfull : (struct census_overfull){0};
+}
+
 /* ---- prefixes ---- */
 
 size_t census_prefix_lengths(struct slice name, size_t lengths[CENSUS_DEPTH])
@@ -198,6 +220,7 @@ static void count_entry(void *context, struct entry *entry)
         struct tally_item *item = tally_add(&census->prefixes, hash, entry->key.db, amounts, 1);
         if (item) tally_set_name(item, (struct slice){name.ptr, lengths[i]});
     }
+    if (UNLIKELY(entry_type(entry)->error_rate != NULL)) note_error_rate(&census->overfull, entry);
     if (UNLIKELY(is_among_biggest(census, bytes)))
         note_size(shard, entry, key_hash(&shard->env, name), bytes);
 }
@@ -246,6 +269,9 @@ void census_prefixes(const struct shard *shard, struct census_prefixes *out)
 static void end_pass(struct census *census)
 {
     sum_up(census, &census->done);
+    census->overfull.since_us =
+        census->done_overfull.count ? census->done_overfull.since_us : census->began_us;
+    census->done_overfull = census->overfull;
     census->walks = false;
     census->knows_share = true;
     census->done_bytes = census->began_bytes;
@@ -341,6 +367,7 @@ static void begin_pass(struct shard *shard, uint64_t changes)
     census->changes = changes;
     memset(census->totals, 0, sizeof census->totals);
     tally_clear(&census->prefixes);
+    census->overfull = (struct census_overfull){0};
     shard->census_at_us = shard->now_monotonic_us;
 }
 
@@ -350,7 +377,7 @@ static void begin_anew(struct census *census, unsigned first, unsigned end)
     census->first = first;
     census->end = end;
     census->walks = census->knows_share = false;
-    census->done.count = 0;
+    census->done.count = census->done_overfull.count = 0;
     memset(census->done.totals, 0, sizeof census->done.totals);
     census->state.passes = 0;
     census->changes = census->looked_changes = 0;

@@ -47,6 +47,14 @@ struct census_key {
     uint16_t partition;       /* its index */
 };
 
+/* The filters that err at several times the intended rate. */
+struct census_overfull {
+    uint64_t count;
+    struct tally_item worst; /* its name and database */
+    double actual, intended;
+    int64_t since_us; /* monotonic: every pass has found one since then */
+};
+
 struct census_state {
     uint64_t passes;                        /* that have come to their end */
     int64_t began_us;                       /* monotonic: the last of these */
@@ -75,6 +83,7 @@ size_t census_prefix_lengths(struct slice name, size_t lengths[CENSUS_DEPTH]);
 /* Biggest first; none without shard->key_census. Several shards may know of one key. Good until the next
  * turn. */
 const struct census_key *census_biggest(const struct shard *shard, size_t *count);
+struct census_overfull census_overfull(const struct shard *shard); /* as of the last whole pass */
 /* These two need shard->key_census: it is NULL with `track-big-keys no`, or when there was no memory. */
 struct census_state census_state(const struct shard *shard);
 void census_prefixes(const struct shard *shard, struct census_prefixes *out);

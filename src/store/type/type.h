@@ -55,6 +55,10 @@ struct module_format {
 
 #define VALUE_NUMBER_OF_MODULES 5
 
+struct error_rate {
+    double actual, intended;
+};
+
 struct value_type {
     const char *name;     /* as TYPE replies */
     uint8_t redis_number; /* of the type, for digests */
@@ -65,7 +69,8 @@ struct value_type {
     const char *(*encoding)(const struct value *value);
     uint64_t (*count)(const struct value *value);
     uint64_t (*elements)(const struct value *value); /* as users count them, for TOP; NULL: `count` */
-    uint64_t (*memory)(const struct value *value);   /* beside the area */
+    struct error_rate (*error_rate)(const struct value *value); /* NULL: its answers are exact */
+    uint64_t (*memory)(const struct value *value);              /* beside the area */
     void (*free)(struct value *value);
     bool (*free_some)(struct value *value, uint32_t *cursor, uint32_t *work);
     int (*copy_some)(const struct value *from, struct value *copy, uint32_t *cursor, uint32_t *work);

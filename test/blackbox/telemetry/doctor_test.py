@@ -130,6 +130,21 @@ def big_key(t):
 
 
 @incident
+def overfull_filter(t):
+    s, c = start(t)
+    for key, first_item in ('seen', 0), ('other', 1000), ('third', 2000):
+        c('BF.RESERVE', key, 0.01, 1000, 'NONSCALING')
+        c('BF.MADD', key, *range(first_item, first_item + 1000))
+    for key in 'other', 'third':
+        c('BF.LOADCHUNK', 'seen', *c('BF.SCANDUMP', key, 1))
+    found = first(s, 'overfull-filter', subject='seen', severity='warning')
+    told = float(re.search(r'about (\d+)% of absent items, where its layers allow 1%\.$', found['summary']).group(1))
+    true(abs(told - sum(c('BF.MEXISTS', 'seen', *range(-5000, 0))) / 50) < 5, found)
+    c('DEL', 'seen')
+    wait_until(lambda: not of_the_test(findings(c)), 20, 'full filters are not named', pause_s=0.2)
+
+
+@incident
 def slow_command_and_its_end(t):
     s, c = start(t)
 
