@@ -22,8 +22,9 @@
 
 #define LONG_STRING_BYTES  (64U << 10)
 #define EDITS_SHARE        32U    /* a long string's edits are folded once they take 1/32 of its size, */
-#define BYTES_PER_QUIET_MS 20480U /* or once none has come for a second per 20 MB, */
-#define QUIET_MS_MAX       30000  /* or for this long */
+#define QUIET_MS_MIN       500    /* or once none has come for this long */
+#define BYTES_PER_QUIET_MS 20480U /* and a second more per 20 MB, */
+#define QUIET_MS_MAX       30000  /* up to this */
 
 /* ---- stability ---- */
 
@@ -245,7 +246,7 @@ static bool postpones_string(struct open_key *k)
         cell.len > len + len / EDITS_SHARE)
         return false;
     const int64_t edited_ms = dot_ms(k->note.text_tip);
-    const int64_t quiet_ms = (int64_t)(len / BYTES_PER_QUIET_MS);
+    const int64_t quiet_ms = QUIET_MS_MIN + (int64_t)(len / BYTES_PER_QUIET_MS);
     const int64_t due_ms = edited_ms + (quiet_ms < QUIET_MS_MAX ? quiet_ms : QUIET_MS_MAX);
     const bool is_from_the_future = edited_ms > crdt->partition->env->now_ms + QUIET_MS_MAX;
     if (is_from_the_future || due_ms < crdt->stability.clock_ms) return false;
