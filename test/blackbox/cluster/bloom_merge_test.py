@@ -52,7 +52,7 @@ def split_and_heal(t, needs_repair):
         cluster.heal(settles=False)
         for key in counts:
             wait_merged(cluster, key, items(1, 2, 3))
-        equal(cluster.call(1, 'BF.INFO', 'scaled', 'FILTERS'), [3], 'layers of one number are ORed')
+        equal(cluster.call(1, 'BF.INFO', 'scaled', 'FILTERS'), [9], 'each writer has three layers')
 
         cluster.call(1, 'SET', 'done', 1)
         with replica.conn() as c, cluster.nodes[1].conn() as primary:
@@ -126,7 +126,7 @@ def nodes_that_import_one_file_hold_one_generation(t):
             count += sum(cluster.call(node, 'BF.MADD', 'f', *items(node)))
         cluster.heal()
         wait_merged(cluster, 'f', items(0, 1, 2))
-        equal([cluster.call(1, 'BF.CARD', 'f'), cluster.call(1, 'BF.INFO', 'f', 'FILTERS')], [count, [3]])
+        equal([cluster.call(1, 'BF.CARD', 'f'), cluster.call(1, 'BF.INFO', 'f', 'FILTERS')], [count, [4]])
 
 
 if __name__ == '__main__':

@@ -187,6 +187,32 @@ def a_full_cache_evicts_first(t):
 
 
 @suite.test
+def a_cache_takes_a_large_document_as_it_takes_a_string(t):
+    server = t.start([*LIMIT, *EVICTS, '--appendonly', 'yes'])
+    c, text = server.conn(timeout=300), make_text(14)
+    fill(c, 80)
+    before = c('DBSIZE')
+    equal(c('JSON.SET', 'catalog', '$', text, 'XX'), None)
+    true(c('DBSIZE') > before * 0.7, 'a failed condition has left %d of %d keys' % (c('DBSIZE'), before))
+    fill(c, 80)
+    equal([c('MULTI'), c('JSON.SET', 'catalog', '$', text), list(c('EXEC'))], [b'OK', b'QUEUED', [b'OK']])
+
+
+@suite.test
+def a_renamed_home_key_is_held_once(t):
+    with homed(t, 3, *LIMIT, keys='{h}*') as cluster:
+        c = cluster.nodes[wait_home(cluster)].conn(timeout=300)
+        for first in range(0, 64000, 1000):
+            c('HSET', '{h}:new', *(word for i in range(first, first + 1000) for word in (i, NOISE[i:i + 460])))
+        equal(c('WAIT', 2, 0), 2)
+        equal([c('RENAME', '{h}:new', '{h}'), c('WAIT', 2, 0)], [b'OK', 2])
+        equal(c('HLEN', '{h}'), 64000)
+        cluster.settle()
+        for server in cluster.nodes.values():
+            check_peak(server, 'RENAME of a home key', LIMIT_MB // 4, LIMIT_MB)
+
+
+@suite.test
 def dump_and_migrate_evict_first(t):
     for command in 'DUMP', 'MIGRATE':
         server, target = t.start([*LIMIT, *EVICTS]), t.start([])

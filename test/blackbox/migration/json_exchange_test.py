@@ -271,6 +271,26 @@ def members_pass_them_to_replicas_and_keep_them(t):
 
 
 @suite.test
+def merged_members_cost_a_replica_their_size(t):
+    with Cluster(t, 2) as cluster:
+        first = cluster.nodes[1]
+        replica = t.start(['--replicaof', '127.0.0.1', first.port])
+        cluster.call(1, 'JSON.SET', 'room', '$', '{}')
+        cluster.wait_equal()
+        wait_until(lambda: replica.info()['master_link_status'] == 'up', 30, 'the replica has synchronized')
+        cluster.network.isolate(2)
+        wanted = {'u%d_%d' % (node, n): n for node in (2, 1) for n in range(300)}
+        for name, n in wanted.items():
+            cluster.call(int(name[1]), 'JSON.SET', 'room', '$.' + name, n)
+        before = int(first.info()['master_repl_offset'])
+        cluster.heal()
+        c = replica.conn()
+        wait_until(lambda: json.loads(c('JSON.GET', 'room')) == wanted, 60, 'the replica has all members')
+        sent = int(first.info()['master_repl_offset']) - before
+        true(sent < 300 * 500, '%d bytes for 300 members' % sent)
+
+
+@suite.test
 def they_move_to_the_home_and_back(t):
     with homed(t, 3, *ALWAYS) as cluster:
         home = cluster.settle()

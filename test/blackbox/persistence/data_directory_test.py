@@ -245,5 +245,21 @@ def a_copy_of_a_running_server_is_a_directory_of_its_own(t):
     has(link.log(), 'is in use by process %d' % node.server.pid, 'If this directory is a copy, delete')
 
 
+@suite.test
+def a_small_node_keeps_small_files(t):
+    node = Directory(t)
+    node.start('wal', '--maxmemory', '16mb', '--maxmemory-policy', 'allkeys-lru')
+    value = os.urandom(100000)
+    for first in range(0, 1200, 20):
+        node.conn.pipeline([('SET', key, value) for key in range(first, first + 20)])
+
+    def size():
+        try:
+            return sum(os.stat(path).st_blocks * 512 for path in node.files('*'))
+        except FileNotFoundError:
+            return float('inf')
+    wait_until(lambda: node.files('*.image') and size() <= 80 << 20, PATIENCE_S, 'the files fit five times maxmemory')
+
+
 if __name__ == '__main__':
     suite.main()

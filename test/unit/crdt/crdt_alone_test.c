@@ -1,6 +1,6 @@
 /* Without concurrent writes a cluster is one server. Members take turns at random commands, and must reply
  * and show what a node alone does, however they compact and restart in between. Streams are left out, because
- * members choose other IDs and trim exactly. */
+ * members choose other IDs and trim exactly. Filters have one writer, because each has its own layers. */
 #include "crdt_show.h"
 
 #define MEMBERS 2
@@ -42,10 +42,20 @@ static void expect_same_keys(struct node *member, struct node *alone)
     buffer_free(&texts[1]);
 }
 
+static bool may_write_filter(void)
+{
+    static const char *const names[] = {"BF.ADD",   "BF.MADD", "BF.INSERT", "RENAME",
+                                        "RENAMENX", "COPY",    "MOVE"};
+    for (size_t i = 0; i < ARRAY_LEN(names); i++)
+        if (word_is(line.argv[0], names[i])) return true;
+    return false;
+}
+
 static void run_on_both(struct node *member, struct node *alone, const struct generator *generator)
 {
     do random_line(generator, &line, true);
     while (word_is(line.argv[0], "SPOP")); /* each node draws other members */
+    if (generator->documents && may_write_filter()) member = &world.nodes[0];
     run_noted(member, &line, line_text(&line));
     run_line(alone, &line);
     const struct reply *mine = &member->store->reply, *due = &alone->store->reply;

@@ -149,8 +149,62 @@ static void run_on_copy(void *context, const struct slice *argv, int argc)
     assert_int_not_equal(*copy->reply.begin, '-');
 }
 
+static bool has_long_tail; /* the last edit has inserted a member far from the end of its object */
+
+static bool inserts_far_from_the_end(const struct entry *entry, const struct record *record)
+{
+    uint32_t indexes[JSON_DEPTH_MAX];
+    struct json_edit edit;
+    struct json_child child = {.node = json_node_root(&entry->value)};
+    struct json_iter iter;
+    size_t bytes = 0;
+    assert_true(json_edit_of_record(record, indexes, &edit));
+    if (edit.verb != JSON_INSERT) return false;
+    for (uint32_t depth = 0; depth + 1 < edit.location.depth; depth++)
+        assert_true(json_node_child(child.node, indexes[depth], &child));
+    if (json_node_kind(child.node) != JSON_OBJECT) return false;
+    for (json_iter_begin(&iter, child.node, indexes[edit.location.depth - 1] + 1);
+         json_iter_next(&iter, &child);)
+        if (child.node.group || (bytes += child.name.len + child.node.text.len) > 512) return true;
+    return false;
+}
+
+/* NOLINTNEXTLINE(misc-no-recursion): as deep as the document */
+static void assert_same_in_any_order(struct json_node one, struct json_node other)
+{
+    struct json_iter iter, search;
+    struct json_child child, match;
+    struct buffer x = {0}, y = {0};
+    assert_int_equal(json_node_kind(one), json_node_kind(other));
+    if (!json_kind_is_container(json_node_kind(one))) {
+        assert_true(slice_equal(json_node_text(one, &x), json_node_text(other, &y)));
+        buffer_free(&x);
+        buffer_free(&y);
+        return;
+    }
+    assert_int_equal(json_node_count(one), json_node_count(other));
+    for (json_iter_begin(&iter, one, 0); json_iter_next(&iter, &child);) {
+        json_iter_begin(&search, other, child.name.len ? 0 : child.index);
+        do assert_true(json_iter_next(&search, &match));
+        while (!slice_equal(child.name, match.name));
+        assert_same_in_any_order(child.node, match.node);
+    }
+}
+
+static void restore_order(void)
+{
+    const struct entry a = open_document(origin), b = open_document(copy);
+    struct buffer text = {0};
+    assert_same_in_any_order(json_node_root(&a.value), json_node_root(&b.value));
+    const struct slice argv[] = {SLICE("JSON.SET"), SLICE("d"), SLICE("$"),
+                                 json_node_text(json_node_root(&a.value), &text)};
+    run_on_copy(NULL, argv, ARRAY_LEN(argv));
+    buffer_free(&text);
+}
+
 static void repeat(void *context, const struct record *record)
 {
+    has_long_tail = inserts_far_from_the_end(origin->env.changed, record);
     assert_true(json_repeat_on_replica(origin->env.changed, record, run_on_copy, NULL));
 }
 
@@ -160,6 +214,7 @@ static void commands_repeat_the_edits(void **state)
     origin->env.record_sink = repeat;
     for (int i = 0; i < 3000; i++) {
         edit_at_random();
+        if (has_long_tail) restore_order();
         assert_copied();
     }
 }

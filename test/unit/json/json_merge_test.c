@@ -48,7 +48,8 @@ static const char *const stories[][4] = {
     {"{}", "SET $.l [0] NX;ARRAPPEND $.l 1", "SET $.l [9] NX;DEL $.l", "{'l':[0,1]}"},
     {"{}", "SET $.n 0 NX;NUMINCRBY $.n 1", "SET $.n 10 NX;NUMINCRBY $.n 2", "{'n':13}"},
     {"{}", "SET $.s 'a' NX;STRAPPEND $.s 'b'", "SET $.s 'c' NX;STRAPPEND $.s 'd'", "{'s':'cbd'}"},
-    {"{}", "MERGE $ {'o':{'x':1,'p':{'a':1}}}", "MERGE $ {'o':{'p':{'b':2}}}", "{'o':{'x':1,'p':{'a':1,'b':2}}}"},
+    {"{}", "MERGE $ {'o':{'x':1,'p':{'a':1}}}", "MERGE $ {'o':{'p':{'b':2}}}",
+     "{'o':{'x':1,'p':{'a':1,'b':2}}}"},
     {"{}", "SET $.l [] NX;ARRAPPEND $.l 1", "SET $.l [2]", "{'l':[2]}"},
     {"{}", "SET $.l [] NX;ARRAPPEND $.l 1", "SET $.l {} NX", "{'l':{}}"},
     {"0", "DEL $;MERGE $ {'a':1}", "MERGE $ {'b':2}", "{'b':2}"},
@@ -106,9 +107,8 @@ static void test_stories(void **state)
 /* As in a cluster that has a member of 0.4.0, or in its files. */
 static void test_writes_without_marks_merge_as_before(void **state)
 {
-    static const char *const older[][3] = {
-        {"SET $ [] NX;ARRAPPEND $ 1", "SET $ [] NX;ARRAPPEND $ 2", "[2]"},
-        {"SET $ [1]", "SET $ [2];DEL $", "[1]"}};
+    static const char *const older[][3] = {{"SET $ [] NX;ARRAPPEND $ 1", "SET $ [] NX;ARRAPPEND $ 2", "[2]"},
+                                           {"SET $ [1]", "SET $ [2];DEL $", "[1]"}};
     for (size_t i = 0; i < ARRAY_LEN(older); i++) {
         world_begin("no marks", i, MEMBERS, 0);
         A->shared->marks_writes = B->shared->marks_writes = false;
@@ -293,10 +293,12 @@ static struct written *perform_write(const struct target *t, struct written *par
 }
 
 /* Creations are mostly objects, so that they meet their like. */
-static void set_value(struct target *t, const struct value_seen *parent, struct written *old, const char *step)
+static void set_value(struct target *t, const struct value_seen *parent, struct written *old,
+                      const char *step)
 {
     const bool creates = !old && draw(4);
-    for (uint64_t tries = creates ? draw(8) : 0; tries && *t->text != '{'; tries--) random_json(&world.prng, 2, t->text);
+    for (uint64_t tries = creates ? draw(8) : 0; tries && *t->text != '{'; tries--)
+        random_json(&world.prng, 2, t->text);
     struct written *w = perform_write(t, old ? old->parent : parent->of[0], "SET", step, creates);
     w->name = *(old ? &old->name : *step ? step + 1 : "$");
     if (!old) return;
