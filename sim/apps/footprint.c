@@ -4,6 +4,7 @@
  * 1.25 times `maxmemory`, plus the backlog, plus 32 MB. `maxmemory` is just enough for the keys. The sizes do not
  * come from the server's own accounts, so a mistake in those hides nothing. */
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "shard/node.h"
 #include "sim/workload/app.h"
@@ -11,7 +12,20 @@
 
 #define VALUE_BYTES 16000
 #define FIXED_BYTES (32 << 20)
+#define SPREAD_MS   1000
 #define SLAB_STEPS  16 /* between two sums over the slabs, which change slowly */
+
+enum {
+    BULK_NONE,
+    BULK_STRING,
+    BULK_HASH,
+    BULK_LIST,
+    BULK_SET,
+    BULK_ZSET,
+    BULK_STREAM,
+    BULK_JSON,
+    BULK_BLOOM
+};
 
 struct footprint {
     struct node_footprint {
@@ -25,12 +39,56 @@ static int64_t bulk_bytes(const struct run *run)
     return (int64_t)run->plan.settings.bulk_mb << 20;
 }
 
+/* A filter allocates each block with its first bit. */
+static void fill_filter(struct run *run, const char *key, int pieces)
+{
+    char items[VALUE_BYTES / 2];
+    struct process *node = apps_draw_node(run);
+    app_demand(node, "BF.RESERVE %s 0.01 %d", key, pieces * (VALUE_BYTES * 8 / 11));
+    for (int item = 0; item < 4 * pieces;) {
+        size_t len = 0;
+        while (len + 16 < sizeof items) len += (size_t)snprintf(items + len, 16, " %d", item++);
+        app_demand(node, "BF.MADD %s%s", key, items);
+    }
+}
+
+static void add_piece(struct run *run, const char *key, int i)
+{
+    struct process *node = apps_draw_node(run);
+    switch (run->plan.settings.bulk_type) {
+    case BULK_STRING: app_demand(node, "SETRANGE %s %d !%d", key, i * VALUE_BYTES, VALUE_BYTES); break;
+    case BULK_HASH: app_demand(node, "HSET %s %d !%d", key, i, VALUE_BYTES); break;
+    case BULK_LIST: app_demand(node, "RPUSH %s %d !%d", key, i, VALUE_BYTES); break;
+    case BULK_SET: app_demand(node, "SADD %s %d !%d", key, i, VALUE_BYTES); break;
+    case BULK_ZSET: app_demand(node, "ZADD %s %d !%d", key, i, VALUE_BYTES); break;
+    case BULK_STREAM: app_demand(node, "XADD %s * %d !%d", key, i, VALUE_BYTES); break;
+    default: app_demand(node, "JSON.ARRAPPEND %s $ \"%0*d\"", key, VALUE_BYTES, i);
+    }
+}
+
+/* Strings, imports and moves hold several copies of a large value (docs/reference/memory.md). */
+static int count_pieces(const struct run *run, int all)
+{
+    const struct settings *s = &run->plan.settings;
+    if (s->bulk_type == BULK_NONE) return 0;
+    return s->bulk_type == BULK_STRING || s->repeats ? all / 20 : all * 5 / 8;
+}
+
 /* With some home keys, either kind alone has to be large enough. */
 static void set_up(struct run *run)
 {
     const bool are_home_keys = run->plan.settings.home && draw_one_in(&run->faults, 2);
-    for (int i = 0; i < bulk_bytes(run) / VALUE_BYTES; i++)
-        app_demand(apps_draw_node(run), "SET %sbulk%d !%d", are_home_keys ? "h:" : "", i, VALUE_BYTES);
+    const char *key = are_home_keys ? "h:bulk" : "bulk";
+    const int all = (int)(bulk_bytes(run) / VALUE_BYTES), pieces = count_pieces(run, all);
+    if (run->plan.settings.bulk_type == BULK_JSON) {
+        app_demand(apps_draw_node(run), "JSON.SET %s $ []", key);
+        run_wait(run, SPREAD_MS);
+    }
+    if (run->plan.settings.bulk_type == BULK_BLOOM)
+        fill_filter(run, key, pieces);
+    else
+        for (int i = 0; i < pieces; i++) add_piece(run, key, i);
+    for (int i = pieces; i < all; i++) app_demand(apps_draw_node(run), "SET %s%d !%d", key, i, VALUE_BYTES);
 }
 
 static int64_t sum_slabs(const struct process *process)
