@@ -12,10 +12,11 @@
  *    everywhere, in which an appended one stands behind all that its node had seen.
  *  - `filter`: a node that has seen an item added finds it, even if several nodes have created the filter.
  *  - `once`: an acknowledged addition has run, and none runs twice.
- *  - `backup`: a file has the additions and removals that its node had when it began. Later ones may be in it.
+ *  - `backup`: a file has the additions and removals that its node had when it began. Later ones may be in
+ *  it.
  *
- * An evicted key may be absent or start afresh; after a fault it has the ledger's exemption, and counts there.
- * Deletions of keys, TTLs and home keys are left to types.c. */
+ * An evicted key may be absent or start afresh; after a fault it has the ledger's exemption, and counts
+ * there. Deletions of keys, TTLs and home keys are left to types.c. */
 #include "sim/apps/documents.h"
 
 #include <inttypes.h>
@@ -298,7 +299,8 @@ static bool is_in_replaced_filter(const struct look *look, const struct write *w
     return false;
 }
 
-/* The addition of a false positive has no dot. So an item is owed by those that have all that its node had. */
+/* The addition of a false positive has no dot. So an item is owed by those that have all that its node
+ * had. */
 static bool owes_item(const struct look *look, uint32_t id)
 {
     const struct write *write = &look->all->writes[id];

@@ -1,8 +1,8 @@
 /* Enough keys that a second copy of them stands out from a node's fixed costs.
  *
- * The oracle `memory`, by docs/operate/sizing.md: at every moment, a node's heap and slabs together take at most
- * 1.25 times `maxmemory`, plus the backlog, plus 32 MB. `maxmemory` is just enough for the keys. The sizes do not
- * come from the server's own accounts, so a mistake in those hides nothing. */
+ * The oracle `memory`, by docs/operate/sizing.md: at every moment, a node's heap and slabs together take at
+ * most 1.25 times `maxmemory`, plus the backlog, plus 32 MB. `maxmemory` is just enough for the keys. The
+ * sizes do not come from the server's own accounts, so a mistake in those hides nothing. */
 #include <inttypes.h>
 #include <stdio.h>
 

@@ -1,8 +1,8 @@
 /* Measures the lines between sites before the faults begin. The oracle `line`:
  *
  *  - No command on a merging key waits for another site.
- *  - Writes cross a line about once for each site, or with a factor once for each holder there. So does a repair.
- *  - A transfer ends, however slow the line is and however often its connections are reset.
+ *  - Writes cross a line about once for each site, or with a factor once for each holder there. So does a
+ *  repair. - A transfer ends, however slow the line is and however often its connections are reset.
  *
  * All of this needs sites that have every key. */
 #include "sim/workload/app.h"

@@ -13,7 +13,8 @@
  *  B1 A cell has one entry, with the generation's dot. So a removal takes whole generations.
  *  B2 All but the first layer only grow, and go with that one (crdt/partition/types/nested.h).
  *  B3 An ID is the layer's number and a checksum of its shape, or 0 for the first. So nodes that scale
- *     one chain (chains.h) make the same layer, and layers that their arithmetic has made different are not ORed.
+ *     one chain (chains.h) make the same layer, and layers that their arithmetic has made different are not
+ *     ORed.
  *  B4 Layers are in order of capacity, ID and generation, which is the same on all nodes.
  *
  * The last two are only views, which no walk visits. Snapshots and repairs follow an add with them, in a

@@ -1,14 +1,15 @@
 /* Which layer of a filter takes a new item, and which layer comes next.
  *
- * Alone, that is the last layer. Members cannot know what the others are adding, and a layer that two of them fill has
- * many times its error rate. So each adds to its own *chain* of layers, whose rates sum to at most the filter's.
+ * Alone, that is the last layer. Members cannot know what the others are adding, and a layer that two of them
+ * fill has many times its error rate. So each adds to its own *chain* of layers, whose rates sum to at most
+ * the filter's.
  *
- * A layer's number (cells.h) names its chain: chain 0 is that of the generation's creator, and any other that of the node
- * with this ID. A further chain begins small, since most of a reserved capacity is in the first. Chain 0 of an imported
- * filter has no creator, and is open to all until it is full.
+ * A layer's number (cells.h) names its chain: chain 0 is that of the generation's creator, and any other that
+ * of the node with this ID. A further chain begins small, since most of a reserved capacity is in the first.
+ * Chain 0 of an imported filter has no creator, and is open to all until it is full.
  *
- * Filters that do not scale have one layer for all. So do those with Valkey's hash, whose format has no layers that are
- * partly filled, and those that must equal a primary's.
+ * Filters that do not scale have one layer for all. So do those with Valkey's hash, whose format has no
+ * layers that are partly filled, and those that must equal a primary's.
  *
  * Threading: whoever holds the partition. Tests: test/unit/crdt/crdt_bloom_test.c. */
 #ifndef WEFT_BLOOM_CHAINS_H

@@ -2,8 +2,8 @@
  *
  *     area ─▶ layers ─▶ directory ─▶ blocks of LIMIT(bloom_block) bytes
  *
- * A lookup asks all layers, and a new item goes into one (chains.h). Layers are in ascending order of capacity. A
- * block is allocated when it gets its first bit, so no command has to clear a large layer.
+ * A lookup asks all layers, and a new item goes into one (chains.h). Layers are in ascending order of
+ * capacity. A block is allocated when it gets its first bit, so no command has to clear a large layer.
  *
  * Pointers to layers last until one is inserted or removed, even if the area moves. Functions that allocate
  * return NULL or false without memory, and then no bit has changed.

@@ -169,7 +169,7 @@ static bool add_item(struct command_context *ctx, struct entry *entry, struct sl
     const struct bloom_layer *layer = is_new ? bloom_open_layer(entry, ctx->obeys) : NULL;
     const bool is_full = is_new && (!layer || bloom_layer_is_full(layer));
     /* RedisBloom also passes on the commands that it has refused for a full filter. */
-    if (is_full && ctx->obeys && layer->shape.options & BLOOM_NONSCALING) {
+    if (is_full && ctx->obeys && layer && layer->shape.options & BLOOM_NONSCALING) {
         reply_bool(ctx->reply, false);
         return true;
     }

@@ -22,7 +22,8 @@
 /* What a node tells its neighbours (condition.h). Sets of nodes have a bit for each node ID. */
 struct gateway_notice {
     uint64_t declined;
-    /* Its reports from this round on have all that it has repaired from afar. GATEWAY_REPAIRS: it is at it. */
+    /* Its reports from this round on have all that it has repaired from afar. GATEWAY_REPAIRS: it is at
+     * it. */
     uint64_t repaired_round;
 };
 

@@ -205,7 +205,8 @@ static inline bool link_has_room(const struct cluster_link *link, enum link_chan
     return !link->queues.channels[channel].bytes && !(channel == CHANNEL_STREAM && link->is_held);
 }
 
-/* In a `fill` hook: ends the message that was begun there with long bytes, which are not copied, and `after`. */
+/* In a `fill` hook: ends the message that was begun there with long bytes, which are not copied, and
+ * `after`. */
 void link_end_with_loan(struct cluster_link *link, size_t begun, struct link_loan loan, struct slice after);
 
 /* For a message that is written outside a `fill` hook, and is repeated: should it be skipped? */

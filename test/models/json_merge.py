@@ -65,7 +65,8 @@ def dominates(seen: Vector, other: Vector) -> bool:
 def prune(entries: set[Entry], deleted: Dot) -> frozenset[Entry]:
     """An entry goes with the value that it is inside. As in a list, it also needs its element. A document goes with a
     later DEL."""
-    entries = {e for e in entries if e.name != (*TOP.inside(), "$") or e.dot > deleted or mutant == "older_set_beats_del"}
+    entries = {e for e in entries
+               if e.name != (*TOP.inside(), "$") or e.dot > deleted or mutant == "older_set_beats_del"}
     elements = {e.name for e in entries if e.value is NOTHING}
     parents, kept = {TOP.inside()}, set()
     for e in sorted(entries, key=lambda e: len(e.name)):
@@ -360,7 +361,8 @@ def read(value: list[Written], seen: Vector) -> Any:
     found, plain = {slot: read(child, seen) for slot, child in winners(value, seen)}, value[-1].plain
     if isinstance(plain, (dict, list)):
         return found if isinstance(plain, dict) else [*found.values()]
-    return reduce(add, (added for dot, added in sorted(a for w in value for a in w.additions) if covers(seen, dot)), plain)
+    additions = sorted(a for w in value for a in w.additions)
+    return reduce(add, (added for dot, added in additions if covers(seen, dot)), plain)
 
 
 def end_slot(value: list[Written], slot: Any, dot: Dot, seen: Vector, pops: bool) -> None:

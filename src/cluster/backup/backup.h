@@ -9,8 +9,8 @@
  * the same one. If the holder fails or gives the partition up, that begins again at another.
  *
  * An answer may take any time. It is awaited for as long as its link is up and its holder does not hang. For
- * that, whatever loses a message closes the link. On the next link the question is repeated, and gets the same
- * answer: a holder keeps that and its image for KEPT_US without a link. A backup fails if a partition
+ * that, whatever loses a message closes the link. On the next link the question is repeated, and gets the
+ * same answer: a holder keeps that and its image for KEPT_US without a link. A backup fails if a partition
  * has had no holder for PATIENCE_US, or has been begun ATTEMPTS_MAX times.
  *
  *     LINK_BACKUP   ASK u8    | number | partition u8 | begins it u8

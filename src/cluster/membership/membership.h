@@ -175,8 +175,8 @@ struct membership_event {
     uint64_t urgent_links;   /* of every event: node IDs that are dialled without a back-off */
     unsigned awaited_source; /* of every event: the node ID whose repair goes on with its next link, or 0 */
     uint64_t writers;        /* of every event: the node IDs of the origins that the data may contain */
-    /* Of every event (cluster/gateway.h): node IDs in other sites; those to which a peer has a link; those from
-     * which it must not repair; by node ID, the preferred relay. */
+    /* Of every event (cluster/gateway.h): node IDs in other sites; those to which a peer has a link; those
+     * from which it must not repair; by node ID, the preferred relay. */
     uint64_t far, hinted, barred_sources;
     const uint8_t *relays; /* may be NULL */
     bool

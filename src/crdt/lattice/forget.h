@@ -37,8 +37,8 @@ bool forget_expired(struct cell *cell, const struct stability *stability);
  * members. */
 bool forget_superseded(struct cell *cell, const struct stability *stability, bool is_string);
 
-/* What forget_superseded() makes of a string whose entries are all stable writes and edits, given the text that
- * it shows, which the cell then borrows. False: it is another cell, and unchanged. */
+/* What forget_superseded() makes of a string whose entries are all stable writes and edits, given the text
+ * that it shows, which the cell then borrows. False: it is another cell, and unchanged. */
 bool forget_all_edits(struct cell *cell, const struct stability *stability, struct slice shown);
 
 /* Is there nothing in the cell that a later compaction will remove? */

@@ -447,8 +447,8 @@ bool side_append(struct crdt *crdt, enum side_record record, const struct key *k
 void side_remove(struct crdt *crdt, enum side_record record, const struct key *key);
 void side_remove_key(struct crdt *crdt, const struct key *key); /* all its records but the note */
 void side_remove_group_indexes(struct crdt *crdt, const struct key *key);
-/* The text of a long string before its first edit, which the string's hidden cell will begin with. It is copied
- * once, to where that cell will be, and stays until the cell takes it or it is dropped. */
+/* The text of a long string before its first edit, which the string's hidden cell will begin with. It is
+ * copied once, to where that cell will be, and stays until the cell takes it or it is dropped. */
 bool side_stash_base(struct crdt *crdt, struct slice text);
 struct slice side_get_base(struct crdt *crdt);
 void side_drop_base(struct crdt *crdt);
@@ -575,7 +575,8 @@ void cells_put(struct open_key *k, enum item_type type, struct slice name, struc
 /* `cell` NULL: it is in the side table no more. The second is for a cell that only moves. */
 void cells_put_hidden(struct open_key *k, enum item_type type, struct slice name, const struct cell *cell);
 void cells_store_hidden(struct open_key *k, enum item_type type, struct slice name, const struct cell *cell);
-/* If all edits of a string that shows are stable, folds them without copying it. False: nothing has changed. */
+/* If all edits of a string that shows are stable, folds them without copying it. False: nothing has
+ * changed. */
 bool cells_fold_to_shown(struct open_key *k);
 void cells_put_each(struct open_key *k, struct slice named_cells);
 enum cells_which {

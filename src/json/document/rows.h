@@ -11,10 +11,10 @@
  *     order   for each group: header, stubs, shown rows; then all index rows; all kept rows; all losers
  *     row     | flags | group | [ length ] place | [ home ] | [ dot ] | [ inner group ] | text |
  *
- * Within a group and role, rows are ordered by place, home and dot. A *place* is an ordinal of 1 to 8 bytes for an
- * item that came with its container, or a list position (crdt/lattice/position.h) for one that a cluster
- * member added later. The root has none, and nor has an array element on a node alone. Dots, stubs, losers
- * and opened scalars exist only on members (merge/tree.h).
+ * Within a group and role, rows are ordered by place, home and dot. A *place* is an ordinal of 1 to 8 bytes
+ * for an item that came with its container, or a list position (crdt/lattice/position.h) for one that a
+ * cluster member added later. The root has none, and nor has an array element on a node alone. Dots, stubs,
+ * losers and opened scalars exist only on members (merge/tree.h).
  *
  * Concurrent creations of one value *share* a group (merge/unite.c). Each has a header of its own behind the
  * group's, and each row names the creation that it is inside, its *home*, by that one's dot.
@@ -39,8 +39,9 @@
 
 enum json_role { ROW_HEADER, ROW_STUB, ROW_SHOWN, ROW_INDEX, ROW_KEPT, ROW_LOST };
 
-/* Its slices and index are valid until the document changes. A header has the place, home and dot of its container,
- * and the parent group as `inner`. An index row has the place of its member, and the name's hash as text. */
+/* Its slices and index are valid until the document changes. A header has the place, home and dot of its
+ * container, and the parent group as `inner`. An index row has the place of its member, and the name's hash
+ * as text. */
 struct json_row {
     enum json_role role;
     uint32_t index; /* in the list */

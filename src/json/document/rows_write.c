@@ -213,7 +213,8 @@ uint64_t json_rows_open(struct json_writer *w, uint32_t index)
 
 /* ---- removing ---- */
 
-/* Returns the span's first opened row, behind which the span then begins. Its `inner` is 0 if there is none. */
+/* Returns the span's first opened row, behind which the span then begins. Its `inner` is 0 if there is
+ * none. */
 static __attribute__((noinline)) struct json_row take_opened(const struct value *document,
                                                              struct json_span *span)
 {

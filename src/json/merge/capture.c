@@ -246,8 +246,8 @@ static bool insert(struct open_key *k, const struct json_edit *edit)
            insert(k, edit);
 }
 
-/* Removes the next elements or members that have one home. A range in an older creation of an array must leave out its
- * initial elements. */
+/* Removes the next elements or members that have one home. A range in an older creation of an array must
+ * leave out its initial elements. */
 static bool remove_run(struct draft *d, uint32_t count)
 {
     const bool is_array = !json_text_split(d->row.text).name.len;

@@ -4,8 +4,8 @@
 
 #include "json/merge/tree.h"
 
-/* An opened value whose rows are being changed. Group 0, which has the roots, is of the kind JSON_NULL. In a shared
- * group, it stands for one creation: changes concern only the rows of that home. */
+/* An opened value whose rows are being changed. Group 0, which has the roots, is of the kind JSON_NULL. In a
+ * shared group, it stands for one creation: changes concern only the rows of that home. */
 struct site {
     const struct nested *n;
     struct json_writer w;
@@ -48,8 +48,8 @@ void site_remove_writes(struct site *site, const struct vector *seen); /* NULL: 
 bool unite_is_dormant(const struct site *site, struct slice place); /* are the writes at this place kept? */
 /* Adds a creation that has a rival of its kind. False: it is no such write, and nothing has changed. */
 bool unite_add(struct site *site, const struct slot *slot, struct json_row row, struct slice text);
-/* Before a row is removed: if it shares its group, its contents go, and the next creation takes its place as a loser.
- * It updates the row. */
+/* Before a row is removed: if it shares its group, its contents go, and the next creation takes its place as
+ * a loser. It updates the row. */
 void unite_leave(struct site *site, const struct slot *slot, struct json_row *row);
 
 #endif

@@ -1,14 +1,15 @@
 /* Concurrent creations of one kind in one slot show as one value.
  *
- * Their cells stay apart, and merge like any others: a removal that has seen one creation takes that one and all that is
- * inside it. Only their rows share a group (document/rows.h), so that reading costs the same as ever:
+ * Their cells stay apart, and merge like any others: a removal that has seen one creation takes that one and
+ * all that is inside it. Only their rows share a group (document/rows.h), so that reading costs the same as
+ * ever:
  *
  *     objects           members of one name are rivals, which may unite in turn
  *     arrays            the initial elements of the newest creation, and all that were added to any
  *     numbers, strings  the value of the newest creation, with all sums or pieces
  *
- * The newest creation takes part in its slot like any write. The others are *kept* rows, which compaction leaves alone.
- * So are their initial elements, which are *dormant* until the newer creations are removed.
+ * The newest creation takes part in its slot like any write. The others are *kept* rows, which compaction
+ * leaves alone. So are their initial elements, which are *dormant* until the newer creations are removed.
  *
  * Tests: test/unit/json/json_merge_test.c, and the model test/models/json_merge.py. */
 #include "json/merge/site.h"

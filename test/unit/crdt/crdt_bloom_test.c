@@ -324,7 +324,8 @@ static void test_a_removal_takes_the_generations_that_it_has_seen(void **state)
     world_end();
 }
 
-/* The percentage of absent items that a filter of 1% finds, after three nodes have filled it during a split. */
+/* The percentage of absent items that a filter of 1% finds, after three nodes have filled it during a
+ * split. */
 static double rate_after_a_split(const char *creation)
 {
     enum { EACH = 1500, ASKED = 4000 };

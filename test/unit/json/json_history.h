@@ -7,10 +7,10 @@
 
 #include "json/document/rows.h"
 
-#define WRITES_MAX   4096
-#define SIBLINGS_MAX 256
+#define WRITES_MAX    4096
+#define SIBLINGS_MAX  256
 #define CREATIONS_MAX 8
-#define ENDS_MAX     24
+#define ENDS_MAX      24
 
 /* A command. The batch is counted from 1. */
 struct deed {
@@ -81,7 +81,8 @@ static void add_deed(struct deeds *deeds, struct deed deed)
 static bool is_live(const struct written *w, const struct knowledge *known)
 {
     for (unsigned i = 0; w->parent == past.all && i < past.deletion_count; i++)
-        if (has_seen(known, past.deletions[i]) && dot_is_before(&past.origins, w->deed.dot, past.deletions[i].dot))
+        if (has_seen(known, past.deletions[i]) &&
+            dot_is_before(&past.origins, w->deed.dot, past.deletions[i].dot))
             return false;
     return has_seen(known, w->deed) && !has_seen_any(known, &w->ends) && !has_seen_any(known, &w->slot->pops);
 }
@@ -98,13 +99,15 @@ static bool is_older(const struct written *w, const struct written *other)
 
 static int compare_ranks(const void *first, const void *second)
 {
-    const struct written *a = ((const struct value_seen *)first)->of[0], *b = ((const struct value_seen *)second)->of[0];
+    const struct written *a = ((const struct value_seen *)first)->of[0],
+                         *b = ((const struct value_seen *)second)->of[0];
     const int order = position_compare(&past.origins, position_name(&a->rank), position_name(&b->rank));
     return order ? order : is_older(a->parent, b->parent) ? -1 : 1;
 }
 
 /* The live writes inside a value. Only its newest creation brings initial elements. */
-static unsigned list_live(const struct value_seen *parent, const struct knowledge *known, struct written **live)
+static unsigned list_live(const struct value_seen *parent, const struct knowledge *known,
+                          struct written **live)
 {
     unsigned count = 0;
     for (unsigned i = 0; i < parent->count; i++) {
@@ -117,7 +120,8 @@ static unsigned list_live(const struct value_seen *parent, const struct knowledg
     return count;
 }
 
-static unsigned winners(const struct value_seen *parent, const struct knowledge *known, struct value_seen *found)
+static unsigned winners(const struct value_seen *parent, const struct knowledge *known,
+                        struct value_seen *found)
 {
     struct written *live[SIBLINGS_MAX];
     const unsigned live_count = list_live(parent, known, live);
@@ -130,7 +134,8 @@ static unsigned winners(const struct value_seen *parent, const struct knowledge 
             if (i == j || !are_rivals(w, live[j])) continue;
             wins &= is_older(live[j], w);
             assert_true(value.count < CREATIONS_MAX);
-            if (w->is_creation && live[j]->is_creation && w->kind == live[j]->kind) value.of[value.count++] = live[j];
+            if (w->is_creation && live[j]->is_creation && w->kind == live[j]->kind)
+                value.of[value.count++] = live[j];
         }
         if (wins) found[count++] = value;
     }
@@ -165,7 +170,12 @@ static struct written *write_into(struct written *parent, const char **text, str
 {
     assert_true(past.count < WRITES_MAX);
     struct written *w = &past.all[past.count++];
-    *w = (struct written){.deed = deed, .kind = **text, .is_creation = creates, .slot = w, .next = parent->inside, .parent = parent};
+    *w = (struct written){.deed = deed,
+                          .kind = **text,
+                          .is_creation = creates,
+                          .slot = w,
+                          .next = parent->inside,
+                          .parent = parent};
     parent->inside = w;
     position_at_end(&w->rank, POSITION_TAIL, deed.dot);
     if (w->kind == '"' || w->kind == 'n') {
@@ -190,8 +200,8 @@ static struct written *write_into(struct written *parent, const char **text, str
 }
 
 /* Ends the writes in the slot of `old` that the command's node had seen. */
-static void end_slot(const struct value_seen *parent, const struct written *old, const struct knowledge *known,
-                     struct deed deed)
+static void end_slot(const struct value_seen *parent, const struct written *old,
+                     const struct knowledge *known, struct deed deed)
 {
     struct written *live[SIBLINGS_MAX];
     for (unsigned i = list_live(parent, known, live); i-- > 0;)

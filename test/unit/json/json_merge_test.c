@@ -111,7 +111,8 @@ static void test_writes_without_marks_merge_as_before(void **state)
                                            {"SET $ [1]", "SET $ [2];DEL $", "[1]"}};
     for (size_t i = 0; i < ARRAY_LEN(older); i++) {
         world_begin("no marks", i, MEMBERS, 0);
-        A->shared->marks_writes = B->shared->marks_writes = false;
+        A->shared->marks_writes = false;
+        B->shared->marks_writes = false;
         run_script(A, older[i][0]);
         run_script(B, older[i][1]);
         world.nodes[2].shared->marks_writes = true;
@@ -400,7 +401,8 @@ static void test_histories_follow_the_rules(void **state)
     play_seeds_from(play_history, DOCUMENT_SEEDS, 300);
 }
 
-/* C's newer string hides the value on B, until C flushes that string. A DEL would take the older document too. */
+/* C's newer string hides the value on B, until C flushes that string. A DEL would take the older document
+ * too. */
 static void play_hidden(uint64_t seed)
 {
     struct node *const third = &world.nodes[2];

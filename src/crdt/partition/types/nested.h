@@ -47,7 +47,8 @@ struct nested_type {
                      struct change *change);
 
     /* Optional, for a type whose outermost cells lose to a later DEL that has not seen them: is this such a
-     * cell? The second writes the names of those in the value that are older than `dot`, like `find_spent`. */
+     * cell? The second writes the names of those in the value that are older than `dot`, like
+     * `find_spent`. */
     bool (*yields_to_deletion)(struct slice name);
     void (*find_deleted)(const struct nested *n, uint64_t dot, struct buffer *names);
 
