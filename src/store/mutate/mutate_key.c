@@ -115,8 +115,9 @@ static int share_value(const struct entry *from, struct entry *to)
     return build_place(&build, to, deadline_ms);
 }
 
-static void emit_shared_value(struct entry *entry)
+static void emit_shared_value(struct entry *entry, bool is_new)
 {
+    if (is_new) entry->partition->creation = entry->partition->sequence + 1;
     if (item_representation(entry->item) != ITEM_LARGE) {
         mutate_key_stored(entry);
         return;
@@ -137,15 +138,19 @@ int mutate_key_rename(struct entry *from, struct entry *to)
     bool owns_nodes = item_representation(from->item) >= ITEM_LARGE,
          shares = owns_nodes && from_partition == to_partition && !from_partition->slab.has_meta;
     const struct item usage = *from->item;
+    const bool is_new = !to->item;
     entry_replaces(from);
     int result = shares ? share_value(from, to) : copy_value(from, to);
     if (result != VALUE_OK) return result;
     entry_find(from, from_partition, &from_key); /* the new item may have moved its slot */
-    if (shares) entry_disown_value(from);
-    if (shares) mutate_unit_begin(to_partition->env);
+    if (shares) {
+        entry_disown_value(from);
+        to_partition->creation = 0; /* the next record is not the one that creates the target */
+        mutate_unit_begin(to_partition->env);
+    }
     result = mutate_key_delete(from, RECORD_DELETED);
     if (entry_find(to, to_partition, &to_key)) {
-        if (shares) emit_shared_value(to);
+        if (shares) emit_shared_value(to, is_new);
         usage_copy(to->item, &usage);
     }
     if (shares) mutate_unit_end(to_partition->env);
