@@ -138,7 +138,7 @@ void links_close(struct membership *m, struct link *link, enum membership_cause 
                link->target && link->phase == LINK_GREETING ? &m->targets[link->target].address : NULL);
     if ((is_trouble || cause == CAUSE_TLS) && link->target >= FIRST_SEED && link->target < FIRST_MEET)
         m->targets[link->target].reached_ms = m->now_ms; /* a seed that refuses is not unreachable as well */
-    if (link->phase == LINK_OPEN && !link->is_tunnel && cause == CAUSE_TIMEOUT)
+    if (link->phase == LINK_OPEN && !link->is_tunnel)
         m->status.unreachable |= node_bit(origin_node(link->origin));
     if (link->phase == LINK_GREETING && link->is_hinted) m->status.unreachable |= node_bit(link->target);
     if (link->phase == LINK_OPEN)

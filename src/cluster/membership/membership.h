@@ -231,7 +231,7 @@ struct membership_status {
     uint64_t linked, members, silent; /* a bit for each node ID; before the first repair all are `members` */
     uint64_t nodes, forgotten;        /* by the table */
     uint64_t presumed;                /* `members` that only the data names, as after a restore */
-    uint64_t unreachable; /* `hinted`, and since then a dial has failed or the link has timed out */
+    uint64_t unreachable;             /* `hinted`, and since then a dial has failed or the link has ended */
     uint64_t synced_sources, failed_sources; /* by how the last repair over the open link has ended */
     unsigned usable_rules;                   /* the table's, or newer ones that all members have */
     bool has_all_seeds;                      /* each has sent its table, has left, or is this node */
