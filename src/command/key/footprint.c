@@ -92,7 +92,7 @@ static struct footprint of_dumps(const struct command_context *ctx)
 static bool is_ruled_out(const struct command_context *ctx)
 {
     struct entry entry;
-    if (ctx->command->handler != cmd_json_set || ctx->argc < 5) return false;
+    if (ctx->argc < 5 || strcmp(ctx->command->name, "json.set") != 0) return false;
     const bool exists = peek(ctx, ctx->argv[1], ctx->db, &entry);
     if (!exists) return command_arg_is(ctx, 4, "XX");
     return command_arg_is(ctx, 4, "NX") && (command_arg_is(ctx, 2, "$") || command_arg_is(ctx, 2, "."));
