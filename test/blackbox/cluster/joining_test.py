@@ -227,6 +227,8 @@ def check_cut_off(cluster, node, owner, prefix):
     talk(cluster.nodes[owner].conn(), DATA, prefix)
     cluster.network.isolate(node)
     cluster.network.close_cut_links()
+    # A command that is still sent on the link may end with a closed connection.
+    wait_until(lambda: cluster.peer(node, owner)['link'] != 'up', 60, 'the link has ended')
     wait_until(lambda: show(server.conn().call('GET', prefix)).startswith('-CLUSTERDOWN'), 60, 'it has noticed')
     check_refusals(server, 'CLUSTERDOWN', prefix)
     cluster.heal()
