@@ -179,8 +179,8 @@ struct membership_event {
      * from which it must not repair; by node ID, the preferred relay. */
     uint64_t far, hinted, barred_sources;
     const uint8_t *relays; /* may be NULL */
-    bool
-        defers_rules; /* of every event: the new rules have not been used, so they need not be required yet */
+    /* Of every event: the new rules have not been used, so they need not be required yet. */
+    bool defers_rules;
     enum membership_state state;
     enum membership_cause cause;
     struct membership_hello hello;
