@@ -75,6 +75,7 @@ struct user_edit {
     const struct edit *edit;
     const struct setting *entry, *history;
     uint64_t repetitions_ms[FACT_KINDS]; /* of HISTORY_REPETITION */
+    uint64_t tie_winners;                /* nodes; see find_tie_winners() */
     bool creates;
     bool is_repeated;                             /* another node has read the same before */
     bool has_new_password, has_outdated_password; /* among those that it adds; `nopass` is one */
@@ -95,12 +96,32 @@ static uint64_t find_ended_ms(const struct user_edit *user, struct slice text, u
                                                             : setting_removed_ms(count);
 }
 
+/* The nodes that have read other passwords in the same millisecond, and count as later. The greatest password
+ * that only one of two lines has decides, so nodes with the same line agree. */
+static uint64_t find_tie_winners(const struct edit *edit, const struct setting *entry,
+                                 const struct setting *history)
+{
+    uint64_t times_ms[FACT_KINDS];
+    uint64_t winners = 0;
+    for (struct credential_walk walk = setting_walk(entry, &edit->now); setting_walk_on(&walk);) {
+        if (is_switch(walk.name)) continue;
+        uint64_t readers = 0;
+        history_find(history, walk.name, times_ms);
+        for (unsigned node = 0; node < ORIGIN_NODES; node++)
+            if (node != edit->node && times_ms[FACT_PROPOSED + node] == edit->read_ms)
+                readers |= UINT64_C(1) << node;
+        winners = walk.counts[1] ? winners & readers : winners | readers;
+    }
+    return winners;
+}
+
 /* Has a reading after the edit's proposed it, and is that no repetition of an earlier change? */
 static bool is_proposed_later(const struct user_edit *user, const uint64_t times_ms[FACT_KINDS],
                               unsigned fact)
 {
     const struct edit *edit = user->edit;
-    return times_ms[fact] > edit->read_ms && times_ms[fact] != user->repetitions_ms[fact] &&
+    const bool wins_tie = user->tie_winners >> (fact - FACT_PROPOSED) & 1;
+    return times_ms[fact] + wins_tie > edit->read_ms && times_ms[fact] != user->repetitions_ms[fact] &&
            !is_given_by_others(edit, times_ms);
 }
 
@@ -325,6 +346,7 @@ bool edit_apply_to_user(const struct edit *edit, const struct setting *entry, co
     uint64_t times_ms[FACT_KINDS];
     history_find(history, HISTORY_REPETITION, user.repetitions_ms);
     history_find(history, edit->now_text, times_ms);
+    user.tie_winners = find_tie_winners(edit, entry, history);
     user.is_repeated = is_given_by_others(edit, times_ms);
     const uint64_t deleted_ms = find_ended_ms(&user, HISTORY_EXISTENCE, entry->life);
     const bool is_deleted_since = has_ended_since(edit, history, deleted_ms);

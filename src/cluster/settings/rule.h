@@ -18,7 +18,7 @@
  *  E4 A password that the edit has not added never becomes valid by it.
  *  E5 If it turns out to repeat a change that its node had missed, it puts back what was newer than that.
  *  E6 Of two edits that give a user different passwords, the later one holds, in whichever order they are
- *     decided.
+ *     decided. Of two in the same millisecond, all nodes choose the same.
  *  E7 The same edit of a user on several nodes counts once, with the time of its first reading. Any of them
  *     applies it, as the first may not have done so yet, unless the user has changed since.
  *  E8 A final edit is decided again if its node hears of an earlier change after all. That comes from a node

@@ -181,7 +181,7 @@ static void decide(struct cluster_user *user, const struct edit *edit)
     if (buffer_len(&next)) change(user, next, FACT_PROPOSED + chosen.node, chosen.read_ms);
 }
 
-static void assert_is(const struct cluster_user *user, const char *rules, size_t index)
+static bool is_user(const struct cluster_user *user, const char *rules)
 {
     const struct setting entry = view(&user->entry);
     struct buffer bytes = encode(rules);
@@ -191,7 +191,12 @@ static void assert_is(const struct cluster_user *user, const char *rules, size_t
     for (struct credential_walk walk = setting_walk(&entry, &wanted); setting_walk_on(&walk);)
         is_equal &= setting_count_is_live(walk.counts[0]) == setting_count_is_live(walk.counts[1]);
     buffer_free(&bytes);
-    if (!is_equal) fail_msg("case %zu: the user is not %s", index, rules);
+    return is_equal;
+}
+
+static void assert_is(const struct cluster_user *user, const char *rules, size_t index)
+{
+    if (!is_user(user, rules)) fail_msg("case %zu: the user is not %s", index, rules);
 }
 
 static const struct user_case {
@@ -311,6 +316,39 @@ static void a_repeated_edit_does_not_undo_its_rollback(void **state)
     }
 }
 
+static void of_two_edits_in_one_millisecond_one_holds(void **state)
+{
+    static const char *const lines[][2] = {
+        {"on >b", "on >c"}, {"on >a >b", "on >a >c"}, {"on >b >c", "on >d"}, {"on >b >d", "on >c >d"}};
+    struct buffer was = encode("on >a");
+    for (size_t i = 0; i < ARRAY_LEN(lines); i++) {
+        struct buffer files[2] = {encode(lines[i][0]), encode(lines[i][1])};
+        unsigned holding[2] = {0};
+        for (unsigned first = 0; first < 2; first++) {
+            struct cluster_user user = {encode("on >a"), {0}};
+            for (unsigned step = first; step < first + 4; step++) {
+                const struct edit edit = {.was = view(&was),
+                                          .now = view(&files[step % 2]),
+                                          .was_text = buffer_contents(&was),
+                                          .now_text = buffer_contents(&files[step % 2]),
+                                          .since_ms = SINCE_MS,
+                                          .read_ms = READ_MS,
+                                          .node = NODE + step % 2};
+                decide(&user, &edit);
+                for (struct credential_walk walk = setting_walk(&edit.now, NULL); setting_walk_on(&walk);)
+                    history_note(&user.history, FACT_PROPOSED + edit.node, walk.name, READ_MS);
+            }
+            holding[first] = is_user(&user, lines[i][1]);
+            assert_is(&user, lines[i][holding[first]], i);
+            buffer_free(&user.entry);
+            buffer_free(&user.history);
+        }
+        assert_int_equal(holding[0], holding[1]);
+        for (size_t k = 0; k < ARRAY_LEN(files); k++) buffer_free(&files[k]);
+    }
+    buffer_free(&was);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -321,6 +359,7 @@ int main(void)
         cmocka_unit_test(edits_of_users),
         cmocka_unit_test(an_edit_applies_although_another_node_has_read_it_first),
         cmocka_unit_test(a_repeated_edit_does_not_undo_its_rollback),
+        cmocka_unit_test(of_two_edits_in_one_millisecond_one_holds),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
