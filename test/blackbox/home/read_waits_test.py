@@ -16,7 +16,9 @@ from resp import plain  # noqa: E402
 
 suite = Suite('read-waits', spread=True)
 
-ALWAYS = '--appendonly', 'yes', '--appendfsync', 'always', '--enable-debug-command', 'yes'
+# A tiny maxmemory would otherwise start a new file of the WAL, which is too short to stall.
+ALWAYS = ('--appendonly', 'yes', '--appendfsync', 'always', '--auto-aof-rewrite-percentage', '0',
+          '--enable-debug-command', 'yes')
 KEY, OTHER = '{t}key', '{t}other'
 CLEAN = ['{t}clean%d' % i for i in range(6)]    # one may collide with a changed key, but hardly all
 SET, GET = ('SET', KEY, 1), ('GET', KEY)
