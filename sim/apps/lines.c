@@ -83,7 +83,7 @@ static struct slice name_key(const struct run *run, int number, char name[32])
 }
 
 /* Random bytes, which do not compress. */
-static void write_load(struct run *run, int pause_ms)
+static void write_load(struct run *run)
 {
     struct lines *own = lines_of(run);
     const size_t len = LOAD_BYTES / (size_t)count_keys(own);
@@ -95,7 +95,6 @@ static void write_load(struct run *run, int pause_ms)
         app_send(&own->app,
                  (struct slice[]){SLICE("SET"), name_key(run, i, name), {(const char *)words, len}}, 3);
         app_await(&own->app);
-        run_wait(run, pause_ms);
     }
     free(words);
 }
@@ -167,10 +166,7 @@ static void check_transfer(struct run *run, int check)
     choose_sites(run);
     if (check != CHECK_STREAM) break_line(run, true);
     const uint64_t bytes_before = crossed_bytes(run);
-    /* A stream is no faster than the backlog can carry over the line, or it would end in a repair. */
-    write_load(run, check == CHECK_STREAM ? 8 * run->plan.settings.line_ms * PIECE_BYTES /
-                                                (1024 * run->plan.settings.backlog_kb)
-                                          : 0);
+    write_load(run);
     run_wait(run, 1000);
     run_lay_lines(run, run->plan.settings.line_ms, kb);
     const int64_t began_us = run_now_us(run);

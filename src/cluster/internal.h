@@ -45,6 +45,7 @@ struct replog {
     size_t first, count, capacity;
     size_t applied;               /* so many of the first frames */
     bool has_overflowed;          /* its last frame that went was one that a member lacked */
+    struct bitmap256 overflowed;  /* the partitions of such frames, if there are far peers */
     uint64_t received;            /* no frame up to here will be taken any more */
     uint64_t messages_from;       /* the first position whose pub/sub messages are delivered; 0: unknown */
     bool doubts_messages;         /* that is from a relay, which may lag: none are delivered yet */
@@ -108,6 +109,8 @@ struct link_follow {
     uint64_t complete;                 /* up to here the peer lacks only pub/sub messages */
     uint64_t round, least_round;       /* of reports: sent last; the first that is recent enough */
     struct counts_cursor *subscribers; /* or NULL */
+    struct bitmap256 withheld;         /* stream/withheld.c, */
+    uint64_t withheld_after;           /* ... because of a gap up to this position */
     bool owes_backlog;                 /* LINK_BACKLOG has not been sent yet */
 };
 
@@ -168,6 +171,7 @@ struct cluster_link {
     uint64_t told_published;              /* a version of stream/missed.c */
     uint64_t told_fences;                 /* ... of stream/fences.c */
     uint64_t told_barrier;                /* ... of barrier/thread.c */
+    struct bitmap256 untold_repairs;      /* stream/withheld.c */
     uint64_t asked, ack_wanted, ack_sent; /* positions */
     int64_t acked_us, opened_us;
     int64_t echo_sent_us, echoed_us; /* repair/echo.c; the first is 0 if none is under way */
@@ -423,6 +427,11 @@ unsigned retire_listed_max(const struct cluster_thread *t);     /* ended origins
 /* ---- stream/subscribers.c ---- */
 void subscribers_send(struct cluster_link *link, struct link_follow *follow); /* if anything is due */
 void subscribers_end_follow(struct link_follow *follow);
+
+/* ---- stream/withheld.c ---- */
+void withheld_begin(const struct cluster_link *link, struct link_follow *follow); /* after a gap */
+struct bitmap256 withheld_partitions(const struct cluster_link *link, struct link_follow *follow);
+void withheld_note_exchange(struct cluster_thread *t, unsigned partition); /* this node begins a repair */
 
 /* ---- stream/replog.c ---- */
 static inline bool replog_is_heard(const struct cluster_thread *t, const struct replog *log)

@@ -38,6 +38,7 @@ const struct cluster_protocol *const cluster_protocols[] = {
     &eviction_protocol,
     &ranks_protocol,
     &follow_protocol,
+    &withheld_protocol,
     &missed_protocol,
     &subscribers_protocol,
     &event_feeds_protocol, /* after spread: it sees each partition that is no longer served */

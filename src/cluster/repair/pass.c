@@ -233,6 +233,7 @@ static bool start_exchange(struct cluster_thread *t, unsigned p)
     if (!parcel) return false;
     parcel->yields_to_clients = link_is_long(pass->link);
     parcel->yields_to_frames = parcel->yields_to_clients && !bitmap_has(&pass->wanted, p);
+    if (!pass->is_anti_entropy) withheld_note_exchange(t, p);
     pass->has_begun = true;
     bitmap_add(&pass->tried, p);
     bitmap_add(&pass->running, p);

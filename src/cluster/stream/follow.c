@@ -109,6 +109,7 @@ static void skip_gap(struct cluster_link *link, struct link_follow *follow)
     const uint64_t position = find_resumption(follow);
     if (position <= follow->position) return;
     follow->position = position;
+    withheld_begin(link, follow);
     send_positions(link, LINK_GAP, follow->log, position, missed_last_message(follow->log, position));
 }
 
@@ -122,11 +123,11 @@ static void trace_frames(struct cluster_link *link, int count, size_t bytes)
 }
 
 /* False: it has to wait for the next send. */
-static bool send_frame(struct cluster_link *link, struct frame *frame)
+static bool send_frame(struct cluster_link *link, struct frame *frame, struct bitmap256 left_out)
 {
     const bool may_copy = !link->sending_count && buffer_len(&link->out) < COPIED_BYTES;
-    if (frame->is_part || !bitmap_is_empty(&link->log->spread.ignored)) {
-        if (may_copy) frame_write_part(frame, link->log->spread.ignored, &link->out);
+    if (frame->is_part || !bitmap_is_empty(&left_out)) {
+        if (may_copy) frame_write_part(frame, left_out, &link->out);
         return may_copy;
     }
     if (!frame->is_sealed) link_message_seal(frame->message, frame->len, LINK_FRAME);
@@ -146,11 +147,12 @@ static void send_frames(struct cluster_link *link, struct link_follow *follow)
     size_t bytes = 0;
     int count = 0;
     if (follow->position >= log->received) return;
+    const struct bitmap256 left_out = bitmap_or(link->log->spread.ignored, withheld_partitions(link, follow));
     for (size_t i = replog_find(log, follow->position);
          i < log->count && link->sending_count < IO_SEND_SLICES_MAX - 1; i++, count++) {
         struct frame *frame = replog_at(log, i);
         if (frame->after > follow->position) break; /* its LINK_GAP would overtake the frames before it */
-        if (!send_frame(link, frame)) break;
+        if (!send_frame(link, frame, left_out)) break;
         follow->position = frame->position;
         bytes += frame->len;
     }

@@ -340,18 +340,30 @@ static bool write_messages(const struct frame_batch *batch, struct buffer *out)
     return has_others;
 }
 
+static struct reader read_batches(const struct frame *frame)
+{
+    const char *batches = frame->causes.ptr + frame->causes.len;
+    return reader_of((struct slice){batches, (size_t)((const char *)frame->message + frame->len - batches)});
+}
+
+struct bitmap256 frame_partitions(const struct frame *frame)
+{
+    struct bitmap256 partitions = frame_left_out(frame);
+    for (struct reader reader = read_batches(frame); reader_has_more(&reader);)
+        bitmap_add(&partitions, read_batch(&reader).partition);
+    return partitions;
+}
+
 void frame_write_part(const struct frame *frame, struct bitmap256 ignored, struct buffer *out)
 {
     struct bitmap256 left_out = frame_left_out(frame);
     const char *head =
         (const char *)frame->message + sizeof(struct message_head) + (frame->is_part ? sizeof left_out : 0);
-    const char *batches = frame->causes.ptr + frame->causes.len;
+    struct reader reader = read_batches(frame);
     const size_t begun = link_message_begin(out, LINK_PART_FRAME);
     const size_t left_out_at = buffer_len(out);
     buffer_append(out, &left_out, sizeof left_out);
-    buffer_append(out, head, (size_t)(batches - head));
-    struct reader reader =
-        reader_of((struct slice){batches, (size_t)((const char *)frame->message + frame->len - batches)});
+    buffer_append(out, head, (size_t)(frame->causes.ptr + frame->causes.len - head));
     while (reader_has_more(&reader)) {
         const struct frame_batch batch = read_batch(&reader);
         if (!bitmap_has(&ignored, batch.partition))

@@ -97,6 +97,7 @@ struct frame *frame_parse(uint8_t *message, size_t len, const struct frame_sende
                           bool *is_malformed);
 /* The partitions whose changes were left out on its way here. */
 struct bitmap256 frame_left_out(const struct frame *frame);
+struct bitmap256 frame_partitions(const struct frame *frame); /* that it has, or had, entries for */
 /* Appends a message of the frame without its changes to the `ignored` partitions. Pub/sub messages stay. */
 void frame_write_part(const struct frame *frame, struct bitmap256 ignored, struct buffer *out);
 void frame_release(struct frame *frame);

@@ -209,6 +209,8 @@ static void remove_first(struct cluster_thread *t, struct replog *log, bool is_n
     struct frame *frame = replog_at(log, 0);
     CHECK(log->applied > 0);
     if (frame->has_messages) missed_note_absent(t, log, frame->position);
+    log->overflowed = is_needed && t->distances.far ? bitmap_or(log->overflowed, frame_partitions(frame))
+                                                    : (struct bitmap256){0};
     t->log_bytes -= frame_bytes(frame);
     frame_release(frame);
     log->first++;

@@ -41,6 +41,11 @@ static bool has(const struct dirty_set *set, struct item_name name)
            slice_equal(held.cell.name, name.cell.name);
 }
 
+bool dirty_has_key(const struct dirty_set *set, struct repair_key key)
+{
+    return set->recent && has(set, (struct item_name){key, {WHOLE_KEY, SLICE("")}});
+}
+
 static bool try_add(struct dirty_set *set, struct repair_key key, const struct cell_name *cell)
 {
     struct item_name name = {key, {WHOLE_KEY, SLICE("")}};

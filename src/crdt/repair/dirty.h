@@ -22,6 +22,8 @@ struct dirty_set {
 
 /* A name whose `ptr` is NULL stands for all of the database. `cell` NULL: all of the key. */
 void dirty_add(struct dirty_set *set, struct repair_key key, const struct cell_name *cell);
+/* True: all of the key will be passed on. False may be wrong. */
+bool dirty_has_key(const struct dirty_set *set, struct repair_key key);
 void dirty_free(struct dirty_set *set);
 
 static inline size_t dirty_bytes(const struct dirty_set *set)

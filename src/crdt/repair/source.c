@@ -325,6 +325,7 @@ static void offer(struct repair_source *source, unsigned work)
     enum key_scan_result result = KEY_SCAN_PAUSED;
     while (source->open_offers < REPAIR_OFFERS_MAX && !source->walks.first &&
            (result = key_scan_next(&source->scan, &work, &key)) == KEY_SCAN_FOUND) {
+        if (dirty_has_key(&source->dirty, key)) continue; /* R1: it would travel twice */
         if (ranges_has(&source->listed, repair_key_range(key, source->listed.depth)))
             offer_key(source, key, &work);
         else
