@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "sim/io/sim.h"
 
 /* The word before a block. libc has the size of its own blocks there, which is never so large. */
 #define SIZE_BITS  40
@@ -96,4 +97,15 @@ void __wrap_free(void *block)
         head->mark = 0; /* what libc makes of it is not ours */
     }
     __real_free(head ? (void *)head : block);
+}
+
+/* A blocking write runs in a node's turn, but what the simulated disk keeps is not that node's memory. */
+void __real_sim_content_write(struct sim_content *content, const void *data, size_t len, uint64_t offset);
+void __wrap_sim_content_write(struct sim_content *content, const void *data, size_t len, uint64_t offset);
+
+void __wrap_sim_content_write(struct sim_content *content, const void *data, size_t len, uint64_t offset)
+{
+    struct heap *heap = heap_use(NULL);
+    __real_sim_content_write(content, data, len, offset);
+    heap_use(heap);
 }

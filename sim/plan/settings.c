@@ -51,7 +51,7 @@ static const struct preset presets[] = {
      "rounds=16"},
     {"memory",
      "bulk_mb=64 backlog_kb=1024 nodes=3,3,3,1,2,4 spares=0,1 shards=1-2 factor=0,0,2 "
-     "home=none,none,some,all "
+     "home=none,none,some,all bulk_type=none,string,hash,list,set,zset,stream,json,bloom "
      "causal=no,no,no,yes log=none,saves,everysec,always archive=no,no,no,yes backups=no,yes,save-rdb "
      "repeats=none,none,import,move pubsub=no,yes grace_ms=0-2000 round_ms=8000 faults=2-5 gap_ms=500-4000",
      "rounds=3"},
@@ -335,7 +335,8 @@ void settings_draw(struct plan *plan, const struct plan_options *options)
         plan->shards[i] = s->shards;
         plan->logs[i] = (enum plan_log)(s->log == PLAN_LOGS ? draw_between(&prng, 0, PLAN_LOGS - 1) : s->log);
     }
-    plan->partition_limit = 128U << 20;
+    plan->partition_limit = (s->bulk_mb ? 1024U : 128U)
+                            << 20; /* a write reserves addresses for the worst case */
     plan->segment_bytes = 64U << 10;
     if (plan->policy == SCHEDULE_HOLD) plan->policy = SCHEDULE_UNIFORM;
     plan->turn_cost_us = 5;
