@@ -325,6 +325,15 @@ static inline bool key_is_large(const struct open_key *k)
     return k->note.removed || key_live_cells(k) + k->note.cells[TIER_REMAINS] > k->crdt->node->large_cells;
 }
 
+#define WHOLE_KEY_BYTES (1U << 20)
+
+/* In repairs and snapshots. */
+static inline bool key_goes_in_parts(const struct open_key *k)
+{
+    return key_is_large(k) ||
+           (k->entry->item && entry_count(k->entry) > 1 && entry_memory(k->entry) > WHOLE_KEY_BYTES);
+}
+
 /* A stream's cells have a tag in front of their names. Its own cell, named "", has the last ID. */
 #define STREAM_TAG_ENTRY 'e'
 

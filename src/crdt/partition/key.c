@@ -220,7 +220,7 @@ static void begin(struct open_key *k, struct crdt *crdt, struct entry *entry, bo
     k->had_item = entry->item != NULL;
     if (!entry->item || read_meta(k)) read_note(k);
     k->names_cells =
-        UNLIKELY(crdt->cell_followers) && !k->note.is_behind && !k->note.is_stale && key_is_large(k);
+        UNLIKELY(crdt->cell_followers) && !k->note.is_behind && !k->note.is_stale && key_goes_in_parts(k);
 }
 
 void key_open(struct open_key *k, struct crdt *crdt, uint8_t db, struct slice name)

@@ -4,20 +4,31 @@
 #include "crdt/partition/types/nested.h"
 #include "store/mutate/mutate.h"
 
+#define WORK_BYTES 1024U
+
 struct walk {
     struct open_key *k;
     cells_visit *visit;
     void *context;
     bool is_whole;
     struct cell cell;
-    uint64_t count;
+    uint64_t count;       /* of work */
+    uint64_t heavy_count; /* the most that one cell has added to that */
 };
+
+/* For the size of its name and value. */
+static uint64_t extra_work(enum item_type type, struct slice name, const struct cell *cell)
+{
+    if (UNLIKELY(cell_type_of(type)->nested != NULL)) return nested_extra_work(cell);
+    return (name.len + (cell->count ? cell->entries[0].value.len : 0)) / WORK_BYTES;
+}
 
 static bool visit_cell(void *context, enum item_type type, struct slice name, struct cell *cell)
 {
     struct walk *walk = context;
-    walk->count += name.len > 0;
-    if (UNLIKELY(cell_type_of(type)->nested != NULL)) walk->count += nested_extra_work(cell);
+    const uint64_t work = (name.len > 0) + extra_work(type, name, cell);
+    walk->count += work;
+    if (work > walk->heavy_count) walk->heavy_count = work;
     if (!cell_is_empty(cell)) walk->visit(walk->context, type, name, cell);
     walk->k->failed |= cell->failed;
     cell_free(cell);
@@ -79,13 +90,21 @@ static bool walk_stage(struct walk *walk, enum cells_which which, struct key_cur
     return cursor->at != 0;
 }
 
+/* A type counts cells, whatever their size. So the steps of a slice begin small, and grow while cells are. */
+static uint64_t count_next_cells(const struct walk *walk, uint64_t most)
+{
+    if (walk->is_whole) return UINT64_MAX;
+    const uint64_t left = walk->count < most ? most - walk->count : 0;
+    const uint64_t work = left < 3 * walk->count ? left : 3 * walk->count;
+    return work > walk->heavy_count && walk->heavy_count ? work / walk->heavy_count : 1;
+}
+
 static void walk_some(struct walk *walk, enum cells_which which, struct key_cursor *cursor, uint64_t most)
 {
     const struct entry *entry = walk->k->entry;
     cell_init(&walk->cell, walk->k->crdt->origins);
     while (cursor->stage != KEY_AT_END) {
-        const uint64_t left = walk->count < most ? most - walk->count : 1;
-        if (walk_stage(walk, which, cursor, walk->is_whole ? UINT64_MAX : left)) {
+        if (walk_stage(walk, which, cursor, count_next_cells(walk, most))) {
             if (walk->count >= most) return;
             continue;
         }

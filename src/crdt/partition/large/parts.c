@@ -17,7 +17,7 @@ struct key_size crdt_key_size(struct crdt *crdt, uint8_t db, struct slice key)
     struct key_size size = {0};
     const struct applying before = crdt_enter(crdt);
     key_open(&k, crdt, db, key);
-    if (key_is_large(&k))
+    if (key_goes_in_parts(&k))
         size = (struct key_size){1 + key_live_cells(&k) + k.note.cells[TIER_REMAINS] + removed_count(&k),
                                  k.note.is_behind};
     crdt_leave(crdt, before);
