@@ -179,11 +179,7 @@ bool headroom_admit(struct command_context *ctx)
 {
     const uint64_t needed = ctx->env->carry ? 0 : headroom_needed_bytes(ctx);
     const int64_t missing = needed ? missing_bytes(ctx->shard, (int64_t)needed) : 0;
-    if (missing <= 0) return true;
-    /* A cache does not refuse a SET for its size, and evicts afterwards. */
-    if (ctx->in_multi && ctx->shard->config.maxmemory_policy != CONFIG_POLICY_NOEVICTION &&
-        command_footprint(ctx).is_of_request)
-        return true;
+    if (missing <= 0 || !command_footprint(ctx).may_be_refused) return true;
     reply_errorf(ctx->reply,
                  "OOM '%s' needs %llu bytes for copies of the value, %lld more than 'maxmemory' allows",
                  ctx->command->name, (unsigned long long)needed, (long long)missing);

@@ -1,10 +1,10 @@
-/* Keeps the process within its bound on memory while a command handles a large document or filter whole.
+/* Keeps the process within its bound on memory while a command handles a large value whole.
  *
  * Such a command (command/key/footprint.h) may use a part of the headroom above maxmemory. If it needs more,
  * it waits with its partitions locked, so that its own keys stay, and *claims* memory step by step. A claim
  * counts as used, so ordinary eviction frees it and other writers cannot take it. If eviction cannot free
- * enough, the command is refused. In a transaction or script it cannot wait, and is refused at once,
- * unless its value is in the request and the policy evicts.
+ * enough, the command is refused if it may be, and else runs all the same. In a transaction or script it
+ * cannot wait.
  *
  * The claim is kept in session->carry. The first three functions are for MIGRATE or a command with
  * COMMAND_COPIES, whose partitions are locked. Tests: test/blackbox/memory/large_keys_test.py. */

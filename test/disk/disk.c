@@ -85,8 +85,6 @@ int disk_wrote(int fd, off_t from, off_t end)
     char stalled[PATH_BYTES];
     snprintf(stalled, sizeof stalled, "%s/stalled", root);
     while (access(stalled, F_OK) == 0) usleep(SYNC_US);
-    snprintf(stalled, sizeof stalled, "%s/stalled-large", root);
-    while (end > (64 << 10) && access(stalled, F_OK) == 0) usleep(SYNC_US);
     struct stat st;
     if (fstat(fd, &st) == 0 && st.st_nlink == 0) return 0; /* a file without a name never comes back */
     pthread_mutex_lock(&lock);

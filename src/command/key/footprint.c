@@ -21,14 +21,19 @@ static bool peek(const struct command_context *ctx, struct slice name, uint8_t d
 static uint64_t dump_bytes(const struct entry *entry)
 {
     const struct value_type *type = entry_type(entry);
-    return (type->rdb_bytes ? type->rdb_bytes : type->memory)(&entry->value);
+    return type->rdb_bytes ? type->rdb_bytes(&entry->value) : entry_memory(entry);
+}
+
+static bool is_of_module(enum item_type type)
+{
+    return type == ITEM_JSON || type == ITEM_BLOOM;
 }
 
 static struct footprint of_storing(const struct partition *to, enum item_type type, uint64_t bytes)
 {
     /* To give a document its dots, a member serializes it and builds it again. */
     const bool is_rebuilt = type == ITEM_JSON && to->slab.has_meta;
-    return (struct footprint){.allocated_bytes = is_rebuilt ? 3 * bytes : bytes, .recorded_bytes = bytes};
+    return (struct footprint){is_rebuilt ? 3 * bytes : bytes, bytes, is_of_module(type)};
 }
 
 static struct footprint of_copy(const struct command_context *ctx, const struct entry *from)
@@ -68,9 +73,10 @@ static struct footprint of_restore(const struct command_context *ctx)
     struct rdb_module module;
     struct entry to;
     bool replaces = false;
-    if (!rdb_module_open_dump(ctx->argv[3], &module, &fields) || !module.format) return (struct footprint){0};
     for (int i = 4; i < ctx->argc; i++) replaces |= command_arg_is(ctx, i, "REPLACE");
     if (peek(ctx, ctx->argv[1], ctx->db, &to) && !replaces) return (struct footprint){0};
+    if (!rdb_module_open_dump(ctx->argv[3], &module, &fields) || !module.format)
+        return of_storing(to.partition, ITEM_STRING, ctx->argv[3].len);
     return of_storing(to.partition, module.type, expanded_bytes(fields));
 }
 
@@ -81,10 +87,11 @@ static struct footprint of_dumps(const struct command_context *ctx)
     struct entry entry;
     command_keys(ctx->command, ctx->argv, (size_t)ctx->argc, &keys);
     for (const struct command_key_range *range = keys.range; range < keys.range + keys.range_count; range++)
-        for (uint32_t i = 0; i < range->count; i++)
-            if (peek(ctx, ctx->argv[range->first + i * range->step], ctx->db, &entry) &&
-                entry_type(&entry)->module_name)
-                footprint.allocated_bytes += dump_bytes(&entry);
+        for (uint32_t i = 0; i < range->count; i++) {
+            if (!peek(ctx, ctx->argv[range->first + i * range->step], ctx->db, &entry)) continue;
+            footprint.allocated_bytes += dump_bytes(&entry);
+            footprint.may_be_refused |= is_of_module(item_type(entry.item));
+        }
     return footprint;
 }
 
@@ -103,7 +110,9 @@ static struct footprint of_request(const struct command_context *ctx)
     uint64_t bytes = 0;
     if (is_ruled_out(ctx)) return (struct footprint){0};
     for (int i = 1; i < ctx->argc; i++) bytes += ctx->argv[i].len;
-    return (struct footprint){bytes + bytes / 8, bytes, .is_of_request = true};
+    /* A cache does not refuse a SET for its size, and in a transaction it cannot make room first. */
+    const bool evicts = ctx->config->maxmemory_policy != CONFIG_POLICY_NOEVICTION;
+    return (struct footprint){bytes + bytes / 8, bytes, .may_be_refused = !(ctx->in_multi && evicts)};
 }
 
 struct footprint command_footprint(const struct command_context *ctx)
@@ -113,7 +122,5 @@ struct footprint command_footprint(const struct command_context *ctx)
     if (ctx->command->handler == cmd_restore) return of_restore(ctx);
     const bool is_migrate = !(ctx->command->flags & COMMAND_COPIES);
     if (is_migrate || ctx->command->handler == cmd_dump) return of_dumps(ctx);
-    if (!peek(ctx, ctx->argv[1], ctx->db, &from) || !entry_type(&from)->module_name)
-        return (struct footprint){0};
-    return of_copy(ctx, &from);
+    return peek(ctx, ctx->argv[1], ctx->db, &from) ? of_copy(ctx, &from) : (struct footprint){0};
 }

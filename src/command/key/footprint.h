@@ -1,5 +1,4 @@
-/* Estimates the memory that a command needs at once for a whole JSON document or Bloom filter.
- * The core types count as nothing, because Redis never refuses their commands for that.
+/* Estimates the memory that a command needs at once for a whole value.
  * Tests: test/blackbox/memory/large_keys_test.py. */
 #ifndef WEFT_COMMAND_KEY_FOOTPRINT_H
 #define WEFT_COMMAND_KEY_FOOTPRINT_H
@@ -9,7 +8,7 @@
 struct footprint {
     uint64_t allocated_bytes; /* by the command itself */
     uint64_t recorded_bytes;  /* of its changes, which the WAL, the peers and the replicas each buffer */
-    bool is_of_request;       /* the value is in the request, as that of a SET is */
+    bool may_be_refused;      /* not for the core types: programs rely on Redis, which never does that */
 };
 
 /* For MIGRATE or a command with COMMAND_COPIES, whose partitions are locked. It changes nothing. */

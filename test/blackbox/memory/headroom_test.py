@@ -473,7 +473,7 @@ def replicas_are_dropped_when_a_members_disk_stalls(t):
         cluster.add(2, '--dir', disk.path, *disk.args, env=disk.env)
         server = cluster.nodes[2]
         replica = follow(t, server)
-        with replica.suspended(), disk.stalled(spares_small_files=True):
+        with replica.suspended(), disk.stalled():
             for step in range(3 * LIMIT_MB):
                 overwrite(cluster.nodes[1], 1)
                 cluster.call(1, 'SET', 'step', step)
@@ -484,7 +484,7 @@ def replicas_are_dropped_when_a_members_disk_stalls(t):
 
 def check_stalled_wal(source, server, disk, what, backlog_mb=0):
     """`server` applies the writes of `source`, which go on while its disk takes none."""
-    with disk.stalled(spares_small_files=True):
+    with disk.stalled():
         for _ in range(3 * LIMIT_MB):
             overwrite(source, 1)
             time.sleep(0.005)   # so that a node that does not wait keeps up
@@ -699,7 +699,7 @@ def a_large_repair_waits_for_the_wal(t):
         cluster.network.close_cut_links()
         write(cluster.nodes[1], MEMBER_MB / 2, '{tag}')
         cluster.call(1, 'INCR', '{tag}fills')
-        with disk.stalled(spares_small_files=True):
+        with disk.stalled():
             cluster.network.heal()
             wait_until(has_stopped, 300, 'the WAL is behind')
             true(buffered_bytes() < MEMBER_MB * MB / 4, '%d bytes wait for the disk' % buffered_bytes())

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""The bound on memory holds while a large Bloom filter or JSON document is loaded, copied, dumped or written whole."""
+"""The bound on memory holds while a large value is loaded, copied, dumped or written whole."""
 import os
 import random
 import select
@@ -184,6 +184,20 @@ def a_full_cache_evicts_first(t):
     check_peak(server, 'RENAME in a full cache', limit_mb=LIMIT_MB)
     c('FLUSHALL')
     wait_until(lambda: int(server.info()['used_memory']) < 10 * MB, 60, 'the claim is released')
+
+
+@suite.test
+def a_full_cache_evicts_first_for_the_core_types(t):
+    for add in ('HSET', 'large'), ('RPUSH', 'large'), ('XADD', 'large', '*'):
+        server = t.start([*LIMIT, *EVICTS, '--appendonly', 'yes', '--auto-aof-rewrite-percentage', 0])
+        c = server.conn(timeout=300)
+        for first in range(0, 26 * 256, 256):
+            c.pipeline([(*add, i, NOISE[i:i + 4000]) for i in range(first, first + 256)])
+        fill(c, 46)
+        c('WAITAOF', 1, 0, 0)
+        equal([c('COPY', 'large', 'copy'), c('EXISTS', 'copy')], [1, 1])
+        check_peak(server, 'COPY after %s in a full cache' % add[0], limit_mb=LIMIT_MB)
+        server.stop()
 
 
 @suite.test
