@@ -473,6 +473,7 @@ static const struct io_ops sim_ops = {
     .file_rename = sim_file_rename,
     .file_unlink = sim_file_unlink,
     .dir_sync = sim_dir_sync,
+    .file_job = sim_file_job,
     .file_load = sim_file_load,
     .file_load_range = sim_file_load_range,
     .file_store_atomic = sim_file_store_atomic,

@@ -261,6 +261,7 @@ void sim_file_close(struct io_file *file, void *user);
 void sim_file_rename(struct io *io, const char *from, const char *to, void *user);
 void sim_file_unlink(struct io *io, const char *path, void *user);
 void sim_dir_sync(struct io *io, const char *path, void *user);
+void sim_file_job(struct io *io, struct io_file_job *job, void *user);
 char *sim_file_load(struct io *io, const char *path, size_t limit, size_t *len, int *error);
 int64_t sim_file_load_range(struct io *io, const char *path, void *buf, size_t len, uint64_t offset);
 int sim_file_store_atomic(struct io *io, const char *path, const void *data, size_t len);

@@ -27,7 +27,17 @@ struct sim_file {
     bool open;
 };
 
-enum sim_step { SIM_OPEN, SIM_READ, SIM_WRITE, SIM_SYNC, SIM_CLOSE, SIM_RENAME, SIM_UNLINK, SIM_DIR_SYNC };
+enum sim_step {
+    SIM_OPEN,
+    SIM_READ,
+    SIM_WRITE,
+    SIM_SYNC,
+    SIM_CLOSE,
+    SIM_RENAME,
+    SIM_UNLINK,
+    SIM_DIR_SYNC,
+    SIM_JOB
+};
 
 /* One heap block, names and all: the event owns it until it fires, then `files_done` does. */
 struct sim_op {
@@ -35,6 +45,7 @@ struct sim_op {
     struct sim_io *io;     /* NULL: was destroyed meanwhile */
     struct sim_file *file; /* NULL for operations on names */
     void *user;
+    struct io_file_job *job;
     const char *path, *path_to;
     uint8_t *buf;                  /* of a read */
     const struct io_slice *slices; /* of a write */
@@ -203,7 +214,7 @@ static struct sim_entry *open_or_create(struct sim_node *node, const char *path,
 static int64_t disk_delay_us(struct sim_node *node, enum sim_step step)
 {
     int64_t d = 20 + (int64_t)prng_below(&node->disk, 200);
-    if (step == SIM_SYNC || step == SIM_RENAME || step == SIM_DIR_SYNC) d *= 5;
+    if (step == SIM_SYNC || step == SIM_RENAME || step == SIM_DIR_SYNC || step == SIM_JOB) d *= 5;
     if (prng_below(&node->disk, 32) == 0) d *= 20;
     if (sim_fault_hit(node, IO_SIM_DISK_LATENCY)) d += sim_fault_amount(node->sim, IO_SIM_DISK_LATENCY);
     if (sim_fault_hit(node, IO_SIM_DISK_STALL))
@@ -256,6 +267,7 @@ static int64_t run(struct sim_op *op)
         int error = sync_content(node, op->file->content);
         return error < 0 ? error : (int64_t)op->len; /* of the write before it, if it belongs to one */
     }
+    case SIM_JOB: return op->job->run(&op->io->base, op->job);
     case SIM_CLOSE: return 0;
     }
     return -EINVAL;
@@ -371,6 +383,11 @@ void sim_dir_sync(struct io *io, const char *path, void *user)
 {
     char name[NAME_MAX_BYTES];
     submit(sim_of(io), (struct sim_op){.step = SIM_DIR_SYNC, .path = name_within(path, name), .user = user});
+}
+
+void sim_file_job(struct io *io, struct io_file_job *job, void *user)
+{
+    submit(sim_of(io), (struct sim_op){.step = SIM_JOB, .job = job, .user = user});
 }
 
 int sim_file_put_done(struct sim_io *s, struct io_completion *out, int n, int max)

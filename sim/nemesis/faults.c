@@ -423,7 +423,7 @@ static const struct verb {
     {"pause", "NODES MS", pause_process, false, "suspend the process"},
     {"stall", "NODES SHARD MS", stall, false, "suspend one shard"},
     {"compute", "NODES SHARD MS", compute, false, "the same, but it uses CPU time, as in a long command"},
-    {"disk-hang", "NODES MS", hang_disk, true, "let no write or sync of the WAL end"},
+    {"disk-hang", "NODES MS", hang_disk, true, "let no write or sync in the background end"},
     {"disk-full", "NODES MS", fill_disk, true, "leave no space on the disk"},
     {"clock", "NODES +-MS", step_clock, true, "step the wall clock"},
     {"outage", "NODES MS", cut_from_store, true, "cut off the object store"},

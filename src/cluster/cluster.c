@@ -214,11 +214,13 @@ bool cluster_get_up(struct cluster *cluster, int64_t until_us)
         if (is_accept) accept_link(t, completions[i].socket);
         if (is_accept || adoption_complete(t, &completions[i]))
             t->needs_steps = true;
+        else if (completions[i].op == IO_FILE)
+            state_write_end(t, completions[i].user, (int)completions[i].result);
         else
             link_complete(&completions[i]);
     }
     if (!t->is_over) step(t);
-    if (!t->is_over && (!t->stop_us || !has_left(t))) return true;
+    if (!t->is_over && (!t->stop_us || t->state_writes || !has_left(t))) return true;
     close_all(t);
     return adoption_close(t) || t->links != NULL;
 }

@@ -216,16 +216,17 @@ struct cluster {
     _Atomic uint64_t ack_waiters, position_waiters; /* shards with clients in WAIT; in SESSION WAIT */
     _Atomic uint64_t sync_waiters;                  /* ... in WAITAOF */
     struct arrivals arrivals;
-    _Atomic int64_t backlog_limit;     /* bytes */
-    _Atomic bool counts_other_sites;   /* cluster-count-replicas */
-    _Atomic int64_t replica_max_lag_s; /* min-replicas-max-lag */
-    _Atomic int64_t stop_timeout_s;    /* shutdown-timeout; 0 after SHUTDOWN NOW */
-    _Atomic bool evicts;               /* this node's policy may evict keys */
-    _Atomic bool is_logged;            /* it has a WAL */
-    _Atomic bool is_stored;            /* its data outlives the process */
-    _Atomic(char *) table_path;        /* malloc'ed: where to save the member table from now on */
-    _Atomic(struct secrets *) secrets; /* those to use from now on; or NULL */
-    _Atomic bool has_sentinel_clients; /* some member has been asked for the master */
+    _Atomic int64_t backlog_limit;              /* bytes */
+    _Atomic bool counts_other_sites;            /* cluster-count-replicas */
+    _Atomic int64_t replica_max_lag_s;          /* min-replicas-max-lag */
+    _Atomic int64_t stop_timeout_s;             /* shutdown-timeout; 0 after SHUTDOWN NOW */
+    _Atomic bool evicts;                        /* this node's policy may evict keys */
+    _Atomic bool is_logged;                     /* it has a WAL */
+    _Atomic bool is_stored;                     /* its data outlives the process */
+    _Atomic(struct state_write *) handed_write; /* state_write.h */
+    _Atomic(char *) table_path;                 /* malloc'ed: where to save the member table from now on */
+    _Atomic(struct secrets *) secrets;          /* those to use from now on; or NULL */
+    _Atomic bool has_sentinel_clients;          /* some member has been asked for the master */
     _Atomic uint64_t last_master_term; /* the last term whose home this node has named as the master */
     _Atomic bool owes_master;          /* a client has learned of no master here, and waits for a message */
     _Atomic uint32_t dismissals;       /* rises when a former master closes its clients */

@@ -7,8 +7,6 @@
 #include "cluster/origins/reuse.h"
 #include "io/unsent.h"
 
-#define SAVE_RETRY_US 1000000
-
 bool cluster_is_current(const struct cluster_thread *t, const struct replog *log)
 {
     if (t->origins[log->node] == log->origin || log == t->own) return true;
@@ -49,7 +47,7 @@ static void follow_table(struct cluster_thread *t)
     status_publish_table(t);
 }
 
-static void take_table_path(struct cluster_thread *t)
+void cluster_take_table_path(struct cluster_thread *t)
 {
     char *path = atomic_load(&t->shared->table_path) ? atomic_exchange(&t->shared->table_path, NULL) : NULL;
     if (!path) return;
@@ -66,7 +64,7 @@ bool cluster_has_saved_membership(struct cluster_thread *t)
     struct member_table table = {0};
     size_t len = 0;
     int error = 0;
-    take_table_path(t);
+    cluster_take_table_path(t);
     if (!t->table_path || !atomic_load(&t->shared->is_stored)) return false;
     char *bytes = io_file_load(t->io, t->table_path, MEMBER_TABLE_BYTES_MAX, &len, &error);
     if (!bytes) return error != -ENOENT;
@@ -79,7 +77,7 @@ void cluster_load_table(struct cluster_thread *t)
 {
     size_t len = 0;
     int error = 0;
-    take_table_path(t);
+    cluster_take_table_path(t);
     if (!t->shared->identity.name[0]) cluster_load_timeline(t); /* a named node has needed it earlier */
     const bool is_stored = t->table_path && atomic_load(&t->shared->is_stored);
     char *table = is_stored ? io_file_load(t->io, t->table_path, MEMBER_TABLE_BYTES_MAX, &len, &error) : NULL;
@@ -96,34 +94,6 @@ void cluster_load_table(struct cluster_thread *t)
     free(table);
     const struct member_entry *own = &t->status->table.entries[t->shared->node];
     home_disk_load(t, own->origin == t->status->origin ? own->replaces : own->origin);
-}
-
-/* Without a WAL nothing else makes the directory before the first snapshot. */
-static void make_table_directory(struct cluster_thread *t)
-{
-    char *name = strrchr(t->table_path, '/');
-    *name = '\0';
-    io_dir_make(t->io, t->table_path); /* a failure shows when the table is stored */
-    *name = '/';
-}
-
-/* A start without the table waits only for its seeds, and if it reaches none, serves all partitions. */
-void cluster_save_table(struct cluster_thread *t)
-{
-    uint8_t table[MEMBER_TABLE_BYTES_MAX];
-    take_table_path(t);
-    if (!t->has_unsaved_table || !t->table_path || !atomic_load(&t->shared->is_stored)) return;
-    if (t->status->state == MEMBERSHIP_LOADING || (t->now_us < t->saves_after_us && !t->stop_us)) return;
-    /* Gossip may have brought back the entry of an earlier start, which home_disk_load() would misread. */
-    if (t->status->table.entries[t->shared->node].origin != t->status->origin &&
-        !MUTANT(saved_table_names_earlier_start))
-        return;
-    if (!io_loop_may_block(t->io)) return;
-    if (!atomic_load(&t->shared->is_logged)) make_table_directory(t);
-    size_t len = member_table_encode(&t->status->table, table);
-    t->has_unsaved_table = !cluster_save_timeline(t) || !wholeness_save(t) || !admission_save(t) ||
-                           io_file_store_atomic(t->io, t->table_path, table, len) != 0;
-    t->saves_after_us = t->now_us + (t->has_unsaved_table ? SAVE_RETRY_US : 0);
 }
 
 /* ---- effects ---- */

@@ -13,6 +13,7 @@
 #include "cluster/link/pace.h"
 #include "cluster/link/tunnel.h"
 #include "cluster/protocols.h"
+#include "cluster/state_write.h"
 #include "cluster/stream/fences.h"
 #include "cluster/stream/missed.h"
 #include "cluster/stream/wal_sync.h"
@@ -289,7 +290,8 @@ struct cluster_thread {
     char *table_path;         /* NULL: the table is not saved */
     uint32_t table_moves;     /* counts the changes of that path */
     bool has_unsaved_table;
-    int64_t table_changed_us, saves_after_us;
+    unsigned state_writes; /* that are running */
+    int64_t table_changed_us;
     uint64_t origins[ORIGIN_NODES]; /* of the members, when the table was last looked at */
     uint64_t reused[ORIGIN_NODES];  /* ... and the ended origins that they reuse */
     int64_t linked_us[ORIGIN_NODES], heard_us[ORIGIN_NODES];         /* when that was last so */
@@ -341,6 +343,7 @@ struct cluster_thread {
     struct newcomer *newcomer;
     struct partials *partials;
     struct publish_state *publish;
+    struct stored_table *stored_table;
     struct ranks_state *ranks;
     struct retire_state *retire;
     struct reuse_state *reuse;
@@ -372,8 +375,10 @@ void cluster_visit(struct cluster_thread *t, struct bitmap256 partitions); /* ha
 /* Passes an event to the membership, and carries out its effects. These never cause an event at once. */
 void cluster_tell(struct cluster_thread *t, struct membership_event event);
 void cluster_serve(struct cluster_thread *t, bool is_first);
-void cluster_load_table(struct cluster_thread *t); /* ON_LOADED */
-void cluster_save_table(struct cluster_thread *t); /* if it is due */
+void cluster_load_table(struct cluster_thread *t);      /* ON_LOADED */
+void cluster_take_table_path(struct cluster_thread *t); /* if `dir` has changed */
+void cluster_save_table(struct cluster_thread *t);      /* stored_table.c; if it is due */
+bool cluster_is_saving_timeline(const struct cluster_thread *t);
 /* That of the member table, in LOG_PATH_MAX bytes. False: this node keeps no data. */
 bool cluster_find_directory(const struct cluster_thread *t, char *directory);
 /* Before ON_LOADED: does the saved table show that this node has served, or has known another? */
@@ -383,7 +388,6 @@ bool cluster_is_current(const struct cluster_thread *t, const struct replog *log
 
 /* ---- link/timeline.c ---- */
 void cluster_load_timeline(struct cluster_thread *t);
-bool cluster_save_timeline(struct cluster_thread *t); /* false: the file cannot be written */
 /* Stores it, and ends all links. Returns 0, or -errno and changes nothing. */
 int cluster_change_timeline(struct cluster_thread *t, uint64_t timeline);
 

@@ -21,6 +21,8 @@ const struct cluster_protocol *const cluster_protocols[] = {
     &barrier_protocol,
     &reuse_protocol,
     &members_protocol,
+    &stored_table_protocol,
+    &state_write_protocol,
     &retire_protocol,
     &replog_protocol,
     &causal_protocol,

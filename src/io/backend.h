@@ -67,6 +67,7 @@ struct io_ops {
     void (*file_rename)(struct io *io, const char *from, const char *to, void *user);
     void (*file_unlink)(struct io *io, const char *path, void *user);
     void (*dir_sync)(struct io *io, const char *path, void *user);
+    void (*file_job)(struct io *io, struct io_file_job *job, void *user); /* may be NULL */
 
     char *(*file_load)(struct io *io, const char *path, size_t limit, size_t *len, int *error);
     int64_t (*file_load_range)(struct io *io, const char *path, void *buf, size_t len, uint64_t offset);

@@ -195,6 +195,11 @@ void io_dir_sync(struct io *io, const char *path, void *user)
 {
     io->ops->dir_sync(io, path, user);
 }
+bool io_file_job_begin(struct io *io, struct io_file_job *job, void *user)
+{
+    if (io->ops->file_job) io->ops->file_job(io, job, user);
+    return io->ops->file_job != NULL;
+}
 
 char *io_file_load(struct io *io, const char *path, size_t limit, size_t *len, int *error)
 {

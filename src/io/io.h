@@ -192,6 +192,12 @@ void io_file_rename(struct io *io, const char *from, const char *to, void *user)
 void io_file_unlink(struct io *io, const char *path, void *user);
 /* Names made, renamed or removed in this directory before it are durable afterwards. */
 void io_dir_sync(struct io *io, const char *path, void *user);
+/* Has a helper thread call `run`, which may use the functions of the next section, and completes with its
+ * result. False: this io has no helpers, and nothing happens. That of a shared loop (loop.h) has. */
+struct io_file_job {
+    int (*run)(struct io *io, struct io_file_job *job);
+};
+bool io_file_job_begin(struct io *io, struct io_file_job *job, void *user);
 
 /* ---- files: at once (start-up, CONFIG REWRITE, the log file; never on a shard's hot path) ---- */
 /* malloc'ed, NUL behind the last byte; NULL with *error = -errno. At most `limit` bytes, else -EFBIG; a named

@@ -39,7 +39,9 @@ void acks_add_facts(struct cluster_thread *t, struct lease_facts *facts)
     const struct home_mark *newest = &t->home->ring.newest;
     const bool syncs = atomic_load(&home->syncing) != HOME_SYNCS_NEVER;
     /* The file may promise more than the settings do, until it has been written again. */
-    const bool awaits_sync = acks_wait_for_sync(t) || (disk->claim.is_whole && !t->stop_us);
+    const bool may_be_whole =
+        disk->claim.is_whole || (disk->last.write.is_running && disk->last.claim.is_whole);
+    const bool awaits_sync = acks_wait_for_sync(t) || (may_be_whole && !t->stop_us);
     const bool is_stopping = atomic_load(&home->is_stopping);
     struct home_logged_pair pair;
     if (syncs && awaits_sync && home_mark_is_before(&disk->synced.mark, newest))

@@ -121,51 +121,62 @@ static bool read_file(struct cluster_thread *t, struct slice file, struct home_c
 /* ---- storing ---- */
 
 /* An empty file fits on a full disk, and unlike a removal it is synced. */
-static bool revoke_file(struct cluster_thread *t, const char *path)
+static bool revoke_file(struct io *io, const char *path)
 {
-    const int64_t bytes = io_file_size(t->io, path);
+    const int64_t bytes = io_file_size(io, path);
     return bytes == 0 || bytes == -ENOENT || bytes == -ENOTDIR ||
-           io_file_store_atomic(t->io, path, "", 0) == 0 || io_file_remove(t->io, path) == 0;
+           io_file_store_atomic(io, path, "", 0) == 0 || io_file_remove(io, path) == 0;
 }
 
-static int store_file(struct cluster_thread *t, const struct home_claim *claim, const char *path)
+static int store_file(struct io *io, struct io_file_job *job)
 {
-    struct home_disk *disk = &t->home->disk;
-    if (!disk->path || strcmp(disk->path, path) != 0) {
-        if (disk->path) revoke_file(t, disk->path); /* the WAL in the old directory has ended */
-        free(disk->path);
-        disk->path = strdup(path);
-    }
-    char directory[LOG_PATH_MAX];
-    struct buffer file = {0};
-    write_file(t, claim, &file);
-    if (disk_path(t, NULL, directory)) io_dir_make(t->io, directory); /* a failure shows below */
-    const int error = file.failed || !disk->path
+    struct home_disk_write *own = OWNER_OF(job, struct home_disk_write, write.job);
+    if (own->old_path[0]) revoke_file(io, own->old_path); /* the WAL in that directory has ended */
+    io_dir_make(io, own->directory);                      /* a failure shows below */
+    const int error = own->file.failed
                           ? -ENOMEM
-                          : io_file_store_atomic(t->io, path, file.begin, buffer_len(&file));
-    buffer_free(&file);
+                          : io_file_store_atomic(io, own->path, own->file.begin, buffer_len(&own->file));
+    own->has_revoked = error && own->may_revoke && revoke_file(io, own->path);
     return error;
 }
 
 /* A node that waits for syncs keeps its vote across a failure of its disk, and is silent meanwhile unless the
- * old file `is_still_true`. Any other goes on as one without a disk. */
+ * old file is still true. Any other goes on as one without a disk. */
+static void note_stored(struct cluster_thread *t, int error)
+{
+    struct home_disk *disk = &t->home->disk;
+    buffer_free(&disk->last.file);
+    disk->error = error;
+    if (!error) {
+        disk->claim = disk->last.claim;
+        disk->state = DISK_CURRENT;
+    } else if (disk->last.has_revoked) {
+        disk->claim.is_whole = false;
+        disk->state = DISK_UNUSABLE;
+    } else if (!disk->last.is_still_true) {
+        disk->state = DISK_OUTDATED;
+    }
+    disk->retry_us = t->now_us + (disk->state == DISK_UNUSABLE ? UNUSABLE_US : RETRY_US);
+}
+
 static void store(struct cluster_thread *t, const struct home_claim *claim, const char *path,
                   bool is_still_true)
 {
     struct home_disk *disk = &t->home->disk;
+    struct home_disk_write *next = &disk->last;
+    CHECK(!next->write.is_running);
     disk->view_version = atomic_load(&t->shared->home.view.version);
     disk->has_stopped = t->stop_us != 0;
-    disk->error = store_file(t, claim, path);
-    if (!disk->error) {
-        disk->claim = *claim;
-        disk->state = DISK_CURRENT;
-    } else if (!acks_wait_for_sync(t) && revoke_file(t, path)) {
-        disk->claim.is_whole = false;
-        disk->state = DISK_UNUSABLE;
-    } else if (!is_still_true) {
-        disk->state = DISK_OUTDATED;
-    }
-    disk->retry_us = t->now_us + (disk->state == DISK_UNUSABLE ? UNUSABLE_US : RETRY_US);
+    snprintf(next->old_path, sizeof next->old_path, "%s", strcmp(next->path, path) != 0 ? next->path : "");
+    snprintf(next->path, sizeof next->path, "%s", path);
+    disk_path(t, NULL, next->directory);
+    write_file(t, claim, &next->file);
+    next->claim = *claim;
+    next->is_still_true = is_still_true;
+    next->may_revoke = !acks_wait_for_sync(t);
+    next->write.job.run = store_file;
+    next->write.done = note_stored;
+    state_write_begin(t, &next->write);
 }
 
 static bool would_be_whole(const struct cluster_thread *t)
@@ -201,22 +212,24 @@ static bool is_file_still_true(const struct cluster_thread *t)
 bool disk_lets_speak(const struct cluster_thread *t)
 {
     const struct home_thread *own = t->home;
-    if (own->disk.owes_test) return false;
-    if (own->disk.state == DISK_UNUSABLE || (!own->disk.path && !own->status->record.group)) return true;
+    const struct home_disk_write *last = &own->disk.last;
+    if (last->write.is_running && (!last->is_still_true || last->is_test)) return false;
+    if (own->disk.state == DISK_UNUSABLE || (!last->path[0] && !own->status->record.group)) return true;
     return own->disk.state == DISK_CURRENT && !has_news(t);
 }
 
-static void update_file(struct cluster_thread *t)
+static void update_file(struct cluster_thread *t, bool is_test)
 {
     const struct home_thread *own = t->home;
     struct home_disk *disk = &t->home->disk;
-    if (!disk->path && !own->status->record.group && !atomic_load(&t->shared->home.view.version)) return;
+    if (disk->last.write.is_running) return;
+    if (!disk->last.path[0] && !own->status->record.group && !atomic_load(&t->shared->home.view.version))
+        return;
     char path[LOG_PATH_MAX];
     if (!disk_path(t, HOME_FILE, path)) {
         disk->state = DISK_UNUSABLE;
         return;
     }
-    if (!io_loop_may_block(t->io)) return;
     const bool is_still_true = is_file_still_true(t);
     struct home_claim claim = disk->claim;
     claim.record = own->status->record;
@@ -226,6 +239,7 @@ static void update_file(struct cluster_thread *t)
     claim.is_whole = would_be_whole(t);
     disk->record_version = own->status->record_version;
     disk->moves = t->table_moves;
+    disk->last.is_test = is_test;
     store(t, &claim, path, is_still_true);
 }
 
@@ -234,7 +248,7 @@ void disk_step(struct cluster_thread *t)
     const struct home_disk *disk = &t->home->disk;
     const bool has_failed = disk->state != DISK_CURRENT || disk->error;
     if ((disk->state == DISK_CURRENT && has_news(t)) || (has_failed && t->now_us >= disk->retry_us))
-        update_file(t);
+        update_file(t, false);
 }
 
 /* A working WAL proves nothing: it may be idle, or have room left in its segment. */
@@ -247,10 +261,9 @@ void disk_test(struct cluster_thread *t)
     }
     if (t->now_us < disk->test_us || !acks_wait_for_sync(t) || atomic_load(&t->shared->vitals.cannot_write))
         return;
-    disk->owes_test = !io_loop_may_block(t->io);
-    if (disk->owes_test) return;
+    if (disk->last.write.is_running) return;
     disk->test_us = t->now_us + TEST_US;
-    update_file(t);
+    update_file(t, true);
 }
 
 /* ---- the start ---- */

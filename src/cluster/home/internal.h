@@ -124,6 +124,18 @@ struct home_claim {
     struct home_mark floor; /* a log that is shorter than this is not whole */
 };
 
+/* An attempt to store the file. */
+struct home_disk_write {
+    struct state_write write;
+    struct home_claim claim;
+    struct buffer file;
+    char directory[LOG_PATH_MAX], path[LOG_PATH_MAX];
+    char old_path[LOG_PATH_MAX]; /* of a file in an earlier `dir`; or empty */
+    bool is_still_true;          /* the old file is */
+    bool is_test;                /* by disk_test() */
+    bool may_revoke, has_revoked;
+};
+
 struct home_disk {
     enum { DISK_UNREAD, DISK_CURRENT, DISK_OUTDATED, DISK_UNUSABLE } state;
     struct home_claim claim;
@@ -131,13 +143,12 @@ struct home_disk {
     uint64_t
         record_version; /* of the lease, and the next of the view, as of the last attempt to store them */
     uint32_t view_version;
-    uint32_t moves;   /* likewise, of `dir` */
-    bool has_stopped; /* that attempt was made after the shards had ended */
-    char *path;       /* malloc'ed; where the file is */
-    int error;        /* -errno of the last attempt */
+    uint32_t moves;              /* likewise, of `dir` */
+    bool has_stopped;            /* that attempt was made after the shards had ended */
+    struct home_disk_write last; /* its path is empty before the first */
+    int error;                   /* -errno of the last attempt */
     int64_t retry_us;
     int64_t test_us;       /* when disk_test() is next due */
-    bool owes_test;        /* it is due, and waits for the loop's own thread */
     struct buffer entries; /* that the file had, until the lease begins */
     struct home_logged pending, synced;
     struct home_mark held; /* acknowledged */

@@ -19,7 +19,7 @@ static void home_destroy(struct cluster_thread *t)
     source_free(t);
     stage_drop_letters(t, &t->home->outbox);
     buffer_free(&t->home->disk.entries);
-    free(t->home->disk.path);
+    buffer_free(&t->home->disk.last.file);
     home_ring_reset(&t->home->ring, (struct home_mark){0});
     if (t->home->lease) lease_destroy(t->home->lease);
 }
@@ -137,7 +137,6 @@ static struct lease_facts facts_of(struct cluster_thread *t)
     /* Seeds that all lead back to this node cannot show that there is no home yet. */
     if (t->needs_other_seed && !status->has_other_seed) facts.has_all_seeds = false;
     acks_add_facts(t, &facts);
-    t->home->disk.owes_test = false;
     if (facts.held == log.index) disk_test(t); /* a disk that owes a sync may hang */
     health_add_facts(t, &facts);
     return facts;
@@ -310,8 +309,7 @@ static void home_step(struct cluster_thread *t)
     home_publish_status(t);
     note_role(t);
     own->is_at_rest = facts.held == facts.log.index && !own->outbox.first &&
-                      !atomic_load(&home->is_congested) && own->replica.state == REPLICA_IS_WHOLE &&
-                      !own->disk.owes_test;
+                      !atomic_load(&home->is_congested) && own->replica.state == REPLICA_IS_WHOLE;
     uint64_t shards = own->wakes_shard;
     if (own->told_round != atomic_load_explicit(&home->commit_round, memory_order_relaxed))
         shards |= atomic_exchange(&home->reply_waiters, 0);

@@ -1,6 +1,7 @@
 /* Decides by names and IDs whether a handshake becomes a link. See identity.h.
  *
  * CLUSTER MERGE changes one node's ID. Its greetings then name its former ID and members, which follow. */
+#include <errno.h>
 #include <inttypes.h>
 
 #include "base/moment.h"
@@ -76,7 +77,8 @@ static struct founding_state read_state(const struct link_greeting *greeting)
 static bool take_id(struct cluster_thread *t, uint64_t id)
 {
     const int error = cluster_change_timeline(t, id);
-    if (error) cluster_complain(t, "This node cannot store the cluster's ID in `dir`: %s", strerror(-error));
+    if (error && error != -EAGAIN)
+        cluster_complain(t, "This node cannot store the cluster's ID in `dir`: %s", strerror(-error));
     return !error;
 }
 

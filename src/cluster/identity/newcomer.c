@@ -1,4 +1,5 @@
 /* Gathers the facts for membership/founding.h, and carries out its decisions. See identity.h. */
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -84,6 +85,7 @@ static void decide(struct cluster_thread *t)
     if (decision.next.id != facts->own.id) {
         if (t->now_us < own->stores_after_us) return;
         const int error = cluster_change_timeline(t, decision.next.id);
+        if (error == -EAGAIN) return;
         if (error) {
             own->stores_after_us = t->now_us + STORE_RETRY_US;
             publish(t, (struct identity_wait){.reason = FOUNDING_CANNOT_STORE, .cause = (uint16_t)-error});

@@ -70,11 +70,14 @@ void admission_load(struct cluster_thread *t)
     if (atomic_load(&t->shared->adoption->data) == ADOPTION_PLAIN) note_importer(t, t->admission->stamp);
 }
 
-bool admission_save(struct cluster_thread *t)
+uint64_t admission_importer(const struct cluster_thread *t)
 {
-    char directory[LOG_PATH_MAX];
-    return !t->admission->importer || !cluster_find_directory(t, directory) ||
-           word_file_store(t->io, directory, IMPORTER_FILE, t->admission->importer) == 0;
+    return t->admission->importer;
+}
+
+int admission_store(struct io *io, const char *directory, uint64_t importer)
+{
+    return importer ? word_file_store(io, directory, IMPORTER_FILE, importer) : 0;
 }
 
 static void tell_importer(struct cluster_link *link)

@@ -25,6 +25,7 @@
 
 #include "base/buffer.h"
 #include "base/slice.h"
+#include "io/io.h"
 
 /* Part of a greeting. All zeros before protocol 12. */
 struct admission_greeting {
@@ -46,7 +47,8 @@ struct cluster_thread;
 
 /* With the member table. */
 void admission_load(struct cluster_thread *t);
-bool admission_save(struct cluster_thread *t); /* false: the file cannot be written */
+uint64_t admission_importer(const struct cluster_thread *t);
+int admission_store(struct io *io, const char *directory, uint64_t importer); /* 0 or -errno; any thread */
 
 void admission_greet(struct cluster_link *link);
 /* After the proof. False: the link has failed or, after the second, may be in LINK_VETTING. */

@@ -1,6 +1,7 @@
 /* The stored timeline (persist/archive/timeline.h), which is the cluster's ID (identity/identity.h). */
 #include "cluster/internal.h"
 
+#include <errno.h>
 #include <stdio.h>
 
 #include "persist/archive/timeline.h"
@@ -29,17 +30,10 @@ void cluster_load_timeline(struct cluster_thread *t)
     atomic_store(&t->shared->timeline, timeline);
 }
 
-bool cluster_save_timeline(struct cluster_thread *t)
-{
-    char directory[LOG_PATH_MAX];
-    const uint64_t timeline = atomic_load(&t->shared->timeline);
-    return !timeline || !cluster_find_directory(t, directory) ||
-           word_file_store(t->io, directory, WORD_FILE_TIMELINE, timeline) == 0;
-}
-
 int cluster_change_timeline(struct cluster_thread *t, uint64_t timeline)
 {
     char directory[LOG_PATH_MAX];
+    if (cluster_is_saving_timeline(t)) return -EAGAIN; /* the old one could replace it */
     if (cluster_find_directory(t, directory)) {
         io_dir_make(t->io, directory); /* the next call reports a failure */
         const int error = word_file_store(t->io, directory, WORD_FILE_TIMELINE, timeline);

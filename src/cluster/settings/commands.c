@@ -36,7 +36,7 @@ void settings_commit(struct shard *shard)
     CHECK(shard_index(shard) == 0);
     if (!settings_of(shard)) return;
     settings_of(shard)->may_create_file |= settings_are_shared(shard);
-    settings_store(shard, settings_of(shard), false);
+    settings_store(shard, settings_of(shard), SETTINGS_BEFORE_REPLY);
 }
 
 /* ---- users ---- */

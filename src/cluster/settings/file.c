@@ -71,28 +71,30 @@ void settings_set_path(struct settings *settings, const struct config *config)
     memcpy(settings->path, path, sizeof path);
 }
 
-static int write_file(struct io *io, struct settings *settings)
+static void encode_file(struct settings *settings, struct buffer *out)
 {
-    struct buffer out = {0};
     struct config files;
-    char directory[LOG_PATH_MAX];
     readings_copy_config(settings, &files);
-    write_byte(&out, FORMAT);
+    write_byte(out, FORMAT);
     for (size_t i = 0; i < settings->entries.live.count; i++) {
         const struct script_source *entry = settings->entries.live.entries[i];
-        write_string(&out, entry->name);
-        write_string(&out, entry->code);
-        write_digests(settings, &files, settings_item_of(entry), &out);
+        write_string(out, entry->name);
+        write_string(out, entry->code);
+        write_digests(settings, &files, settings_item_of(entry), out);
     }
     config_free(&files);
-    const uint32_t sum = crc32c(0, out.begin, buffer_len(&out));
-    buffer_append(&out, &sum, sizeof sum);
-    memcpy(directory, settings->path, sizeof directory);
+    const uint32_t sum = crc32c(0, out->begin, buffer_len(out));
+    buffer_append(out, &sum, sizeof sum);
+}
+
+static int write_file(struct io *io, struct io_file_job *job)
+{
+    const struct settings_write *own = OWNER_OF(job, struct settings_write, write.job);
+    char directory[LOG_PATH_MAX];
+    memcpy(directory, own->path, sizeof directory);
     *strrchr(directory, '/') = '\0';
-    int error = out.failed ? -ENOMEM : io_dir_make(io, directory);
-    if (!error) error = io_file_store_atomic(io, settings->path, out.begin, buffer_len(&out));
-    buffer_free(&out);
-    return error;
+    const int error = own->file.failed ? -ENOMEM : io_dir_make(io, directory);
+    return error ? error : io_file_store_atomic(io, own->path, own->file.begin, buffer_len(&own->file));
 }
 
 static bool needs_storing(const struct settings *settings)
@@ -104,8 +106,8 @@ static bool needs_storing(const struct settings *settings)
 
 static void publish_pending(struct settings *settings)
 {
-    atomic_store(&settings->is_pending,
-                 needs_storing(settings) || settings->changes || settings->has_new_directives);
+    atomic_store(&settings->is_pending, needs_storing(settings) || settings->last.is_open ||
+                                            settings->changes || settings->has_new_directives);
 }
 
 bool settings_are_pending(const struct shard *shard)
@@ -113,25 +115,50 @@ bool settings_are_pending(const struct shard *shard)
     return settings_of(shard) && atomic_load(&settings_of(shard)->is_pending);
 }
 
-void settings_store(struct shard *shard, struct settings *settings, bool at_once)
+static void end_write(struct shard *shard, struct settings *settings, int error)
 {
-    readings_take_written(settings, shard_now_us(shard) / 1000);
-    readings_share(settings);
-    settings->is_unstored |= settings->stored_id != settings->entries.last_id;
-    settings->stored_id = settings->entries.last_id;
-    publish_pending(settings);
-    if (!needs_storing(settings)) return;
-    const int64_t began_us = io_monotonic_us(shard_io(shard));
-    if (began_us < settings->stores_after_us && !at_once) return;
-    const int error = write_file(shard_io(shard), settings);
+    struct settings_write *last = &settings->last;
     const int64_t now_us = io_monotonic_us(shard_io(shard));
     if (error && !settings->has_failed && settings->is_shared)
         settings_say(settings, CONFIG_LOG_WARNING,
                      "Cannot store the shared users and settings in %.500s: %s. Until it can, this node "
                      "depends on its peers for them after a restart",
-                     settings->path, strerror(-error));
-    settings->is_unstored = settings->has_failed = error != 0;
-    settings->stores_after_us = now_us + (error ? RETRY_US : PAUSE_PER_USE * (now_us - began_us));
+                     last->path, strerror(-error));
+    settings->has_failed = error != 0;
+    settings->is_unstored |= settings->has_failed;
+    const int64_t pause_us = PAUSE_PER_USE * (now_us - last->began_us);
+    settings->stores_after_us = now_us + (error || pause_us > RETRY_US ? RETRY_US : pause_us);
+    buffer_free(&last->file);
+    last->is_open = false;
+}
+
+static void begin_write(struct shard *shard, struct settings *settings, bool may_block)
+{
+    struct settings_write *next = &settings->last;
+    next->began_us = io_monotonic_us(shard_io(shard));
+    next->write.job.run = write_file;
+    next->is_open = true;
+    memcpy(next->path, settings->path, sizeof next->path);
+    encode_file(settings, &next->file);
+    settings->is_unstored = false;
+    if (may_block)
+        end_write(shard, settings, write_file(shard_io(shard), &next->write.job));
+    else
+        state_write_hand_over(shard_node(shard)->cluster, &next->write);
+}
+
+void settings_store(struct shard *shard, struct settings *settings, enum settings_urgency urgency)
+{
+    const struct settings_write *last = &settings->last;
+    if (last->is_open && !atomic_load(&last->write.is_running)) end_write(shard, settings, last->write.error);
+    readings_take_written(settings, shard_now_us(shard) / 1000);
+    readings_share(settings);
+    settings->is_unstored |= settings->stored_id != settings->entries.last_id;
+    settings->stored_id = settings->entries.last_id;
+    publish_pending(settings);
+    if (!needs_storing(settings) || last->is_open) return;
+    if (urgency != SETTINGS_AT_ONCE && io_monotonic_us(shard_io(shard)) < settings->stores_after_us) return;
+    begin_write(shard, settings, urgency != SETTINGS_IN_BACKGROUND || !peers_state(shard)->has_served);
     publish_pending(settings);
 }
 

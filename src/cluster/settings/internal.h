@@ -5,6 +5,7 @@
 #include "cluster/settings/rule.h"
 #include "cluster/settings/settings.h"
 #include "cluster/shard/peers.h"
+#include "cluster/state_write.h"
 #include "config/config_text.h"
 #include "persist/wal/folder.h"
 #include "shard/control.h"
@@ -104,6 +105,13 @@ struct settings {
     bool is_unstored, has_failed;
     bool may_create_file; /* it exists, the node has served, or a client has changed something */
     int64_t stores_after_us;
+    struct settings_write {
+        struct state_write write;
+        char path[LOG_PATH_MAX];
+        struct buffer file;
+        int64_t began_us;
+        bool is_open; /* shard 0 has yet to see its end */
+    } last;
     _Atomic bool is_pending; /* for settings_are_pending() */
     /* drift.c */
     struct buffer summary;
@@ -269,7 +277,13 @@ const char *settings_load(struct settings *settings, struct io *io); /* NULL, or
 /* For the first start after 0.3.0, which kept digests in place of readings. False: no memory. */
 bool settings_recall_old_directives(struct settings *settings, const struct config *config);
 bool settings_recall_old_users(struct settings *settings, const struct config *config);
-void settings_store(struct shard *shard, struct settings *settings, bool at_once); /* if there is a need */
+enum settings_urgency {
+    SETTINGS_IN_BACKGROUND,
+    SETTINGS_BEFORE_REPLY, /* unless that was done just now */
+    SETTINGS_AT_ONCE,
+};
+/* If there is a need. Beside a write in the background, it is left to a later call. */
+void settings_store(struct shard *shard, struct settings *settings, enum settings_urgency urgency);
 
 /* ---- drift.c ---- */
 

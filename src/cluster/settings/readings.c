@@ -301,7 +301,7 @@ static void hand_over(struct shard *shard, struct settings *settings)
 {
     atomic_store(&settings->files.has_news, true);
     if (shard_index(shard) == 0)
-        settings_store(shard, settings, true);
+        settings_store(shard, settings, SETTINGS_AT_ONCE);
     else
         node_knock_at(shard_node(shard), 0);
 }

@@ -142,7 +142,7 @@ static void tick(struct shard *shard)
     struct settings *settings = settings_of(shard);
     if (shard_index(shard) != 0) return;
     edits_step(shard, settings, true);
-    settings_store(shard, settings, false);
+    settings_store(shard, settings, SETTINGS_IN_BACKGROUND);
     drift_step(shard, settings);
     send_all(shard, settings);
 }
@@ -154,9 +154,11 @@ static void end(struct shard *shard)
     if (shard_index(shard) != 0) return;
     const bool begins_to_store = !settings->may_create_file && peers_state(shard)->has_served;
     settings->may_create_file |= begins_to_store;
-    if (UNLIKELY(stops || begins_to_store || settings->stored_id != settings->entries.last_id ||
+    if (UNLIKELY(stops || begins_to_store || settings->last.is_open ||
+                 settings->stored_id != settings->entries.last_id ||
                  atomic_load_explicit(&settings->files.has_news, memory_order_relaxed)))
-        settings_store(shard, settings, stops && !settings->has_failed);
+        settings_store(shard, settings,
+                       stops && !settings->has_failed ? SETTINGS_AT_ONCE : SETTINGS_IN_BACKGROUND);
 }
 
 static int64_t due_us(const struct shard *shard)
@@ -172,7 +174,8 @@ static int64_t due_us(const struct shard *shard)
 
 static bool delays_stop(const struct shard *shard)
 {
-    return shard_index(shard) == 0 && settings_of(shard) && settings_of(shard)->changes;
+    return shard_index(shard) == 0 && settings_of(shard) &&
+           (settings_of(shard)->changes || settings_of(shard)->last.is_open);
 }
 
 const struct service settings_service = {

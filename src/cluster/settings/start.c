@@ -87,6 +87,7 @@ void settings_close(struct settings *settings)
     script_sources_free(&settings->readings);
     buffer_free(&settings->reborn);
     buffer_free(&settings->stored);
+    buffer_free(&settings->last.file);
     buffer_free(&settings->summary);
     free(settings);
 }

@@ -6,6 +6,7 @@
 #include "cluster/placement/view.h"
 #include "cluster/wholeness/rule.h"
 #include "crdt/lattice/dot.h"
+#include "io/io.h"
 #include "store/home_mark.h"
 #include "store/partition.h"
 
@@ -57,8 +58,6 @@ struct wholeness_state {
     /* stored.c */
     struct wholeness_record loaded, record;
     int64_t recorded_us;
-    bool is_unsaved;
-    uint32_t saved_moves; /* of `dir` */
     /* home_keys.c */
     struct home_mark target; /* the home's newest entry, some time after `target_us` */
     int64_t target_us;       /* 0: there is none */
@@ -91,7 +90,8 @@ void late_join_end_step(struct cluster_thread *t, const struct spread_view *view
 /* ---- stored.c ---- */
 void wholeness_load(struct cluster_thread *t, bool has_member_table); /* before the first step */
 void wholeness_update_record(struct cluster_thread *t);
-bool wholeness_save(struct cluster_thread *t); /* false: the file cannot be written */
+/* 0 or -errno. Any thread. */
+int wholeness_store(struct io *io, const char *directory, const struct wholeness_record *record);
 
 /* ---- home_keys.c ---- */
 void wholeness_step_home_keys(struct cluster_thread *t); /* after each step of the lease */

@@ -23,13 +23,9 @@
 
 _Static_assert(sizeof(struct wholeness_record) == 72, "it is stored as it is");
 
-/* False: this node keeps no data. */
-static bool find_path(const struct cluster_thread *t, char path[LOG_PATH_MAX])
+static void write_path(const char *directory, char path[LOG_PATH_MAX])
 {
-    if (!t->table_path || !atomic_load(&t->shared->is_stored)) return false;
-    snprintf(path, LOG_PATH_MAX, "%.*s/" FILE_NAME, (int)(strrchr(t->table_path, '/') - t->table_path),
-             t->table_path);
-    return true;
+    snprintf(path, LOG_PATH_MAX, "%s/" FILE_NAME, directory);
 }
 
 /* 0 or -errno. */
@@ -51,8 +47,10 @@ void wholeness_load(struct cluster_thread *t, bool has_member_table)
 {
     struct wholeness_state *own = &t->wholeness;
     const struct bitmap256 filled = wholeness_find_filled(t->own->report);
-    char path[LOG_PATH_MAX];
-    const int error = find_path(t, path) ? read_record(t, path, &own->loaded) : -ENOENT;
+    char directory[LOG_PATH_MAX], path[LOG_PATH_MAX];
+    const bool is_stored = cluster_find_directory(t, directory);
+    if (is_stored) write_path(directory, path);
+    const int error = is_stored ? read_record(t, path, &own->loaded) : -ENOENT;
     if (error && error != -ENOENT)
         cluster_say(t, CONFIG_LOG_WARNING,
                     "Cannot read %.300s: %s. Empty partitions count as lost until a peer has confirmed them",
@@ -63,7 +61,6 @@ void wholeness_load(struct cluster_thread *t, bool has_member_table)
                                                   atomic_load(&t->shared->adoption->data) != ADOPTION_EMPTY);
     for (unsigned p = 0; p < PARTITION_COUNT; p++)
         own->creditors[p] = bitmap_has(&own->loaded.given_up, p) ? own->loaded.creditors : 0;
-    own->is_unsaved = true;
 }
 
 void wholeness_update_record(struct cluster_thread *t)
@@ -87,19 +84,16 @@ void wholeness_update_record(struct cluster_thread *t)
     if (!memcmp(&next, &unfilled, sizeof next) && t->now_us < own->recorded_us + FILLED_US) return;
     own->record = next;
     own->recorded_us = t->now_us;
-    own->is_unsaved = t->has_unsaved_table = true;
+    t->has_unsaved_table = true;
 }
 
-bool wholeness_save(struct cluster_thread *t)
+int wholeness_store(struct io *io, const char *directory, const struct wholeness_record *record)
 {
-    struct wholeness_state *own = &t->wholeness;
     char path[LOG_PATH_MAX];
     uint8_t bytes[FILE_BYTES] = {FORMAT};
-    if ((!own->is_unsaved && own->saved_moves == t->table_moves) || !find_path(t, path)) return true;
-    memcpy(bytes + 1, &own->record, sizeof own->record);
+    write_path(directory, path);
+    memcpy(bytes + 1, record, sizeof *record);
     const uint32_t sum = crc32c(0, bytes, SUM_AT);
     memcpy(bytes + SUM_AT, &sum, sizeof sum);
-    own->is_unsaved = io_file_store_atomic(t->io, path, bytes, sizeof bytes) != 0;
-    own->saved_moves = t->table_moves;
-    return !own->is_unsaved;
+    return io_file_store_atomic(io, path, bytes, sizeof bytes);
 }

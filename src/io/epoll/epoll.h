@@ -133,5 +133,6 @@ void epoll_file_close(struct io_file *file, void *user);
 void epoll_file_rename(struct io *io, const char *from, const char *to, void *user);
 void epoll_file_unlink(struct io *io, const char *path, void *user);
 void epoll_dir_sync(struct io *io, const char *path, void *user);
+void epoll_file_job(struct io *io, struct io_file_job *job, void *user);
 
 #endif

@@ -121,6 +121,13 @@ void epoll_dir_sync(struct io *io, const char *path, void *user)
 {
     submit_name(io, file_request_create(FILE_DIR_SYNC, path, NULL, user));
 }
+void epoll_file_job(struct io *io, struct io_file_job *job, void *user)
+{
+    struct file_request *r = file_request_create(FILE_JOB, NULL, NULL, user);
+    r->io = io;
+    r->job = job;
+    submit_name(io, r);
+}
 
 int epoll_put_files(struct epoll_io *e, struct io_completion *out, int n, int max)
 {

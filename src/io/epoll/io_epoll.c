@@ -229,6 +229,7 @@ static const struct io_ops epoll_ops = {
     .file_rename = epoll_file_rename,
     .file_unlink = epoll_file_unlink,
     .dir_sync = epoll_dir_sync,
+    .file_job = epoll_file_job,
     .file_load = posix_file_load,
     .file_load_range = posix_file_load_range,
     .file_store_atomic = posix_file_store_atomic,

@@ -59,6 +59,7 @@ void file_request_run(struct file_request *r)
     case FILE_RENAME: r->result = run_rename(r); return;
     case FILE_UNLINK: n = unlink(r->path); break;
     case FILE_DIR_SYNC: r->result = posix_directory_sync(r->path); return;
+    case FILE_JOB: r->result = r->job->run(r->io, r->job); return;
     case FILE_STOP: break;
     }
     r->result = n < 0 ? -errno : n;

@@ -19,6 +19,7 @@ enum file_kind {
     FILE_RENAME,
     FILE_UNLINK,
     FILE_DIR_SYNC,
+    FILE_JOB,
     FILE_STOP
 };
 
@@ -33,6 +34,8 @@ struct file_request {
     uint64_t offset;
     char *path, *path_to; /* owned by the request */
     int64_t result;       /* FILE_OPEN: the descriptor or -errno */
+    struct io *io;        /* FILE_JOB */
+    struct io_file_job *job;
     int fd, flags;
     enum file_kind kind;
 };

@@ -70,7 +70,7 @@ class Setup:
     def holding(self):
         with contextlib.ExitStack() as stack:
             for disk in self.disks:
-                stack.enter_context(disk.stalled(spares_small_files=True))
+                stack.enter_context(disk.stalled())
             yield
         for c, reply in self.due:
             equal(plain(c.read()), reply)
