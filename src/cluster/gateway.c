@@ -3,6 +3,10 @@
 
 #include "base/mutant.h"
 
+#define SLOW_US     8000000    /* behind, after which a gateway gives up */
+#define HANDOVER_US 1000000    /* for neighbours that have resigned earlier to take over again */
+#define LARGE_BYTES (1U << 20) /* of a frame, which the next gateway would have to begin again */
+
 bool gateway_expects_link(const struct cluster_link *link, const struct replog *log)
 {
     const struct cluster_thread *t = link->thread;
@@ -31,7 +35,7 @@ static uint64_t find_declined(const struct cluster_thread *t)
 {
     const struct membership_status *status = t->status;
     if (status->state < MEMBERSHIP_SEEKING || t->stop_us) return UINT64_MAX;
-    return status->unreachable | status->failed_sources |
+    return status->unreachable | status->failed_sources | t->gateways.resigned |
            (status->state == MEMBERSHIP_SERVING ? 0 : status->synced_sources);
 }
 
@@ -91,12 +95,77 @@ static void prefer_relay(struct cluster_thread *t, unsigned relay, uint64_t node
     }
 }
 
+static uint64_t find_offered(const struct cluster_link *link)
+{
+    const struct cluster_thread *t = link->thread;
+    return is_of_same_kind(t, link->log->node) ? t->distances.far & ~link->peer_condition.gateway.declined
+                                               : 0;
+}
+
+/* Have its frames been waiting here for each neighbour that follows it, although these would take them? */
+static bool starves_neighbours(const struct cluster_thread *t, const struct replog *log)
+{
+    bool has_any = false;
+    for (const struct cluster_link *link = t->links; link; link = link->next) {
+        for (const struct link_follow *follow = link->follows; follow < link->follows + link->follow_count;
+             follow++) {
+            if (follow->log != log) continue;
+            const size_t next = replog_find(log, follow->position);
+            if (link->is_held || next == log->count || t->now_us < replog_at(log, next)->made_us + SLOW_US)
+                return false;
+            has_any = true;
+        }
+    }
+    return has_any;
+}
+
+static bool is_slow_gateway(const struct cluster_link *link)
+{
+    const struct cluster_thread *t = link->thread;
+    const struct report_check *check = &t->checks[link->log->node];
+    if (t->now_us < t->gateways.since_us[link->log->node] + SLOW_US || t->repair.route ||
+        link_reader_frame_len(&link->reader) > LARGE_BYTES)
+        return false;
+    return (check->report && t->now_us > check->began_us + SLOW_US) || starves_neighbours(t, link->log);
+}
+
+static void update_resigned(struct cluster_thread *t)
+{
+    struct gateways *own = &t->gateways;
+    uint64_t offered = 0, reached = 0;
+    for (const struct cluster_link *link = t->links; link; link = link->next) {
+        if (!can_feed(link) || t->status->state != MEMBERSHIP_SERVING) continue;
+        offered |= find_offered(link);
+        reached |= link->peer_linked;
+    }
+    own->resigned &= t->distances.far & t->status->linked;
+    for (const struct cluster_link *link = t->links; link; link = link->next) {
+        if (link->state != LINK_OPEN || !(t->distances.far & node_id_bit(link->log->node))) continue;
+        const unsigned node = link->log->node;
+        const uint64_t bit = node_id_bit(node);
+        if (own->resigned & bit) {
+            if (offered & bit || t->now_us < own->since_us[node] + HANDOVER_US) continue;
+            own->resigned &= ~bit;
+            own->since_us[node] = t->now_us;
+        } else if (membership_route(t->membership, link->log->origin) != link->id) {
+            own->since_us[node] = t->now_us;
+        } else if (reached & bit && is_slow_gateway(link)) {
+            own->resigned |= bit;
+            own->since_us[node] = t->now_us;
+            cluster_notify(t, node, CONFIG_LOG_NOTICE,
+                           "The writes of node %u pass through this node too slowly, so another one becomes "
+                           "the site's gateway for them",
+                           node);
+        }
+    }
+}
+
 static void heed_neighbour(struct cluster_thread *t, const struct cluster_link *link)
 {
     const struct gateway_notice *notice = &link->peer_condition.gateway;
     const unsigned node = link->log->node;
     const bool is_higher = node > t->shared->node;
-    const uint64_t offered = is_higher && is_of_same_kind(t, node) ? t->distances.far & ~notice->declined : 0;
+    const uint64_t offered = find_offered(link) & (is_higher ? UINT64_MAX : t->gateways.resigned);
     const uint64_t awaited = link->log->counted_round < notice->repaired_round ? t->distances.far : 0;
     const bool must_yield = notice->repaired_round == GATEWAY_REPAIRS && (is_higher || !t->repair.link);
     prefer_relay(t, node, offered);
@@ -105,7 +174,9 @@ static void heed_neighbour(struct cluster_thread *t, const struct cluster_link *
 
 static void update(struct cluster_thread *t)
 {
-    t->gateways = (struct gateways){.notice = t->gateways.notice};
+    t->gateways.barred = 0;
+    memset(t->gateways.relays, 0, sizeof t->gateways.relays);
+    if (t->distances.far || t->gateways.resigned) update_resigned(t);
     update_notice(t);
     if (!t->distances.far || t->status->state < MEMBERSHIP_SEEKING || bitmap_is_empty(&t->spread.takes))
         return;

@@ -8,6 +8,10 @@
  * A node declines a member that it cannot reach although a peer can, or from which its last repair has
  * failed. So after a split nobody has to guess whether the gateway is still dialling.
  *
+ * A gateway that stays far behind a member, or whose neighbours all stay far behind it, *resigns*: it declines
+ * that member, and follows it through the next gateway for as long as there is one. If the whole line is too
+ * slow, the nodes so take turns, and data still crosses once.
+ *
  * A repair from afar that has begun goes on, whoever the gateway is by then; of two, that of the higher ID.
  * The neighbours begin none until they have all that it has brought.
  *
@@ -29,8 +33,10 @@ struct gateway_notice {
 
 struct gateways {
     struct gateway_notice notice;
-    uint64_t barred;              /* far nodes from which this one must not repair now */
-    uint8_t relays[ORIGIN_NODES]; /* the node through which this one should follow it; 0: none */
+    uint64_t barred;                /* far nodes from which this one must not repair now */
+    uint8_t relays[ORIGIN_NODES];   /* the node through which this one should follow it; 0: none */
+    uint64_t resigned;              /* far nodes */
+    int64_t since_us[ORIGIN_NODES]; /* it has resigned, or last followed that node through another */
 };
 
 struct cluster_link;

@@ -70,10 +70,14 @@ static void publish_dependence(const struct cluster_thread *t, struct cluster_si
     const uint64_t voters = atomic_load(&t->shared->home.voters);
     const uint64_t reachable = find_reachable(t, voters);
     const int majority = __builtin_popcountll(voters) / 2 + 1;
+    const struct placement_map *map = t->spread.map; /* with full copies it does not follow the relays */
+    const uint64_t relayed =
+        find_reachable(t, t->status->nodes) & ~t->status->linked & ~node_id_bit(t->shared->node);
     unsigned sole = 0;
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
-        const struct placement_partition *place = &t->spread.map->partitions[p];
-        const uint64_t holders = place->serving | place->relayed;
+        const struct placement_partition *place = &map->partitions[p];
+        const uint64_t holders =
+            place->serving | (map->is_partial ? place->relayed : place->assigned & relayed);
         sole += holders && !(holders & ~nodes);
     }
     atomic_store(&site->sole_partitions, sole);

@@ -230,7 +230,8 @@ SLOW = [
     waiting('link-resets', 25, 'test/blackbox/cluster/link_resets_test.py --server {server} --shards 2'),
     waiting('slow-links', 45, 'test/blackbox/cluster/slow_links_test.py --server {server} --shards 2'),
     waiting('slow-transfers', 70, 'test/blackbox/cluster/slow_transfers_test.py --server {server} --shards 2'),
-    waiting('sites', 60, 'test/blackbox/cluster/sites_test.py --server {server} --admin {admin} --shards 2'),
+    waiting('sites', 130, 'test/blackbox/cluster/sites_test.py --server {server} --admin {admin} --shards 2', parts=2),
+    waiting('hung-disk', 15, 'test/blackbox/cluster/hung_disk_test.py --server {server} --shards 2'),
     waiting('subscribers', 20, 'test/blackbox/cluster/subscribers_test.py --server {server} --shards 2'),
     waiting('tls-links', 50, 'test/blackbox/cluster/tls_links_test.py --server {server} --shards 2', parts=2),
     # commands

@@ -88,9 +88,9 @@ class Disk:
         return any(text in content(os.path.join(folder, name)) for name in os.listdir(folder))
 
     @contextlib.contextmanager
-    def stalled(self, spares_small_files=False):
-        """No write ends during the block. A member writes its small files of state with blocking calls."""
-        path = os.path.join(self.folder, 'stalled-large' if spares_small_files else 'stalled')
+    def stalled(self):
+        """No write ends during the block."""
+        path = os.path.join(self.folder, 'stalled')
         os.mkdir(path)
         try:
             yield

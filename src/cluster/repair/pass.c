@@ -122,12 +122,14 @@ void repair_pass_interrupt(struct cluster_thread *t, bool may_resume)
     pass->link = NULL;
 }
 
-/* Its exchanges hold up other nodes' frames. So if those are needed, it waits only for a short reset. */
+/* Its exchanges hold up other nodes' frames. So if those are needed, it waits only for a short reset, and
+ * not at all for a source in its own site, which is cheap to replace. */
 static bool may_await_source(const struct cluster_thread *t)
 {
     const struct parcel_route *route = t->repair.route;
     if (t->gateways.barred & node_id_bit(route->node)) return false;
-    if (route->link || transit_suspended_nodes(t) & node_id_bit(route->node)) return true;
+    const uint64_t dear = t->distances.far ? t->distances.far : UINT64_MAX;
+    if (route->link || transit_suspended_nodes(t) & dear & node_id_bit(route->node)) return true;
     for (const struct cluster_link *link = t->links; link; link = link->next)
         if (link->state == LINK_OPEN && catch_up_is_stalled(t, link)) return false;
     return true;

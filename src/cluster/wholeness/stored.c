@@ -25,7 +25,7 @@ _Static_assert(sizeof(struct wholeness_record) == 72, "it is stored as it is");
 
 static void write_path(const char *directory, char path[LOG_PATH_MAX])
 {
-    snprintf(path, LOG_PATH_MAX, "%s/" FILE_NAME, directory);
+    snprintf(path, LOG_PATH_MAX, "%.*s/" FILE_NAME, (int)(LOG_PATH_MAX - sizeof "/" FILE_NAME), directory);
 }
 
 /* 0 or -errno. */

@@ -4,6 +4,7 @@ import itertools
 import os
 import re
 import sys
+import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from admin import Admin, Suite  # noqa: E402
@@ -89,6 +90,42 @@ def a_write_crosses_the_line_once_whichever_node_is_lost(t):
         cluster.lose(relay)
         wait_for(write_and_count, lambda nodes: len(nodes) == 1, 'the nodes that follow node 1')
         cluster.wait_equal()
+
+
+def check_slow_gateway(t, *slow_ways):
+    """Node 1 writes four times as fast as the slow ways carry."""
+    with Cluster(t, 3, QUICK, each=named('--cluster-site', 'abb')) as cluster:
+        cluster.wait_stable()
+        cluster.network.rates = {way: 50000 for way in slow_ways}
+        rounds = itertools.count()
+
+        def write_and_compare():
+            before = local_keys(cluster, 1)
+            write_noise(cluster, 1, '%d:' % next(rounds), 200)
+            time.sleep(1)
+            return before > 2000 and local_keys(cluster, 2) >= before
+        wait_until(write_and_compare, 120, 'node 2 keeps up again')
+        cluster.network.rates = {}
+        cluster.wait_equal()
+
+
+@suite.test
+def a_gateway_with_a_slow_far_link_is_replaced(t):
+    check_slow_gateway(t, (1, 3))
+
+
+@suite.test
+def a_gateway_with_a_slow_near_link_is_replaced(t):
+    check_slow_gateway(t, (3, 2))
+
+
+@suite.test
+def a_site_that_is_only_heard_through_a_neighbour_still_counts_as_a_copy(t):
+    with Cluster(t, 3, QUICK, each=named('--cluster-site', 'abb')) as cluster:
+        cluster.settle()
+        split(cluster, (1,), (3,))
+        wait_until(lambda: 'relayed=yes' in cluster.nodes[3].info('cluster')['peer1'], 60, 'node 2 relays')
+        wait_for(lambda: site_line(cluster, 3, 'b')['sole_partitions'], lambda count: count == '0', 'its own')
 
 
 def crossed(cluster, first, second):

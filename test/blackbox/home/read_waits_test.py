@@ -16,9 +16,7 @@ from resp import plain  # noqa: E402
 
 suite = Suite('read-waits', spread=True)
 
-# A tiny maxmemory would otherwise start a new file of the WAL, which is too short to stall.
-ALWAYS = ('--appendonly', 'yes', '--appendfsync', 'always', '--auto-aof-rewrite-percentage', '0',
-          '--enable-debug-command', 'yes')
+ALWAYS = '--appendonly', 'yes', '--appendfsync', 'always', '--enable-debug-command', 'yes'
 KEY, OTHER = '{t}key', '{t}other'
 CLEAN = ['{t}clean%d' % i for i in range(6)]    # one may collide with a changed key, but hardly all
 SET, GET = ('SET', KEY, 1), ('GET', KEY)
@@ -60,7 +58,6 @@ class Setup:
     def __init__(self, server, disks, entries=None):
         self.server, self.disks, self.entries = server, disks, entries or [server]
         self.c, self.due = server.conn(), []
-        self.c('SET', '{t}large', os.urandom(100000))   # a disk stalls only beyond the start of a file
 
     def prepare(self, *commands):
         for reply in self.c.pipeline([('FLUSHALL',), *[('SET', key, 'clean') for key in CLEAN], *commands]):
