@@ -191,9 +191,9 @@ def a_full_cache_evicts_first_for_the_core_types(t):
     for add in ('HSET', 'large'), ('RPUSH', 'large'), ('XADD', 'large', '*'):
         server = t.start([*LIMIT, *EVICTS, '--appendonly', 'yes', '--auto-aof-rewrite-percentage', 0])
         c = server.conn(timeout=300)
-        for first in range(0, 26 * 256, 256):
+        for first in range(0, 22 * 256, 256):
             c.pipeline([(*add, i, NOISE[i:i + 4000]) for i in range(first, first + 256)])
-        fill(c, 46)
+        fill(c, 51)
         c('WAITAOF', 1, 0, 0)
         equal([c('COPY', 'large', 'copy'), c('EXISTS', 'copy')], [1, 1])
         check_peak(server, 'COPY after %s in a full cache' % add[0], limit_mb=LIMIT_MB)
