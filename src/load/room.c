@@ -3,12 +3,11 @@
 
 #include <inttypes.h>
 
+#include "base/shares.h"
 #include "cluster/shard/peers.h"
 #include "load/archive/job.h"
 #include "load/members/members.h"
 #include "persist/shard/persist.h"
-
-#define EXCESS_SHARE 8 /* of maxmemory; a node is sized for twice this excess */
 
 /* A full cache can be above its limit when it is backed up, and the estimate is not exact. It evicts the
  * excess after the load. */
@@ -18,7 +17,7 @@ uint64_t loader_memory_limit(const struct shard *shard)
     const uint64_t maxmemory = config->maxmemory_bytes;
     const uint64_t total = (uint64_t)shard_node(shard)->memory_total;
     if (!maxmemory) return total;
-    const uint64_t excess = maxmemory / EXCESS_SHARE;
+    const uint64_t excess = share_bytes(SHARE_LOAD_EXCESS, maxmemory);
     const bool evicts = config->maxmemory_policy != CONFIG_POLICY_NOEVICTION;
     return evicts && excess < total && maxmemory < total - excess ? maxmemory + excess : maxmemory;
 }

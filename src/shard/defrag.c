@@ -9,11 +9,10 @@
  * Tests: test/blackbox/memory/eviction_test.py. */
 #include "shard/internal.h"
 
+#include "base/shares.h"
 #include "shard/take.h"
 
 #define LOOK_US       5000       /* between two sums, while the slabs are within the allowance */
-#define ALLOWED_SHARE 8          /* so much of maxmemory may lie unused in pages, */
-#define ALLOWED_BYTES (8U << 20) /* ... and this, for the few pages that each partition wastes */
 #define GROWTH_BYTES  4U         /* one object is visited for so many bytes that have become unused, */
 #define SURPLUS_BYTES 64U        /* ... but at most one for so many bytes above the allowance */
 #define WORK_MIN      512U       /* reduces a surplus that no longer grows */
@@ -54,7 +53,7 @@ void defrag_step(struct shard *shard)
 {
     struct shard_defrag *own = &shard->defrag;
     if (LIKELY(shard->now_monotonic_us < own->look_us)) return;
-    const uint64_t allowed = shard->config.maxmemory_bytes / ALLOWED_SHARE + ALLOWED_BYTES;
+    const uint64_t allowed = share_bytes(SHARE_UNUSED_PAGES, shard->config.maxmemory_bytes);
     const uint64_t unused = sum_unused(shard);
     const uint64_t growth = unused > own->unused_bytes ? unused - own->unused_bytes : 0;
     own->unused_bytes = unused;

@@ -1,24 +1,19 @@
 /* See headroom.h. */
 #include "shard/headroom.h"
 
+#include "base/shares.h"
 #include "command/key/footprint.h"
 #include "shard/internal.h"
 #include "shard/take.h"
 #include "store/mutate/carry.h"
 
-/* The bound is 20/16 of maxmemory and 32 MB. Data, unused parts of pages and the command may take 19/16 and
- * 12 MB. Since defrag.c keeps the unused parts below 2/16 and 8 MB, 1/16 and 4 MB always fit. */
-#define CEILING_SIXTEENTHS 19
-#define CEILING_BYTES      (12 << 20)
-#define EXEMPT_BYTES       (4 << 20)
-#define STEP_SHARE         32         /* of maxmemory; less than the excess at which writers wait */
-#define STALL_US           2000000    /* without progress: locks or pins keep what seemed evictable */
-#define LINK_BYTES         (8U << 20) /* that links and earlier frames may have left in the heap */
-#define FREE_WORK          4096
+#define STALL_US   2000000    /* without progress: locks or pins keep what seemed evictable */
+#define LINK_BYTES (8U << 20) /* that links and earlier frames may have left in the heap */
+#define FREE_WORK  4096
 
 static int64_t exempt_bytes(const struct shard *shard)
 {
-    return (int64_t)(shard->config.maxmemory_bytes / 16) + EXEMPT_BYTES;
+    return (int64_t)share_bytes(SHARE_COPIES, shard->config.maxmemory_bytes);
 }
 
 static bool is_bounded(const struct shard *shard)
@@ -43,12 +38,13 @@ uint64_t headroom_needed_bytes(const struct command_context *ctx)
     return bytes > (uint64_t)exempt_bytes(shard) ? bytes : 0;
 }
 
-/* How far the ceiling would be exceeded. */
+/* A command may also take what is free of maxmemory, and of the share for unused pages. */
 static int64_t missing_bytes(const struct shard *shard, int64_t needed)
 {
     int64_t bytes = memory_excess(shard) + needed;
     KEYSPACE_EACH(partition, shard->node->partitions) bytes += (int64_t)partition_unused_hint(partition);
-    return bytes - (int64_t)(shard->config.maxmemory_bytes / 16 * (CEILING_SIXTEENTHS - 16)) - CEILING_BYTES;
+    return bytes - (int64_t)share_bytes(SHARE_UNUSED_PAGES, shard->config.maxmemory_bytes) -
+           exempt_bytes(shard);
 }
 
 /* Returns free pages, and frees some of the deleted values. True: there are more of these. */
@@ -118,7 +114,7 @@ enum outcome { FITS, WAITS, FAILS };
 static enum outcome make_room(struct shard *shard, const struct bitmap256 *held, struct carry_claim *claim)
 {
     const int64_t unclaimed = claim->needed_bytes - claim->bytes;
-    const int64_t step = (int64_t)shard->config.maxmemory_bytes / STEP_SHARE;
+    const int64_t step = (int64_t)share_bytes(SHARE_CLAIM_STEP, shard->config.maxmemory_bytes);
     const bool is_freeing = missing_bytes(shard, unclaimed) > 0 && free_unused(shard, held);
     const int64_t missing = missing_bytes(shard, unclaimed);
     if (missing <= 0) {

@@ -13,8 +13,8 @@
  * others hold do not count as empty.
  *
  * Slices alone would let fast writers outpace eviction. So the budget has a *level*: the memory in use when
- * eviction last had nothing to do, or the least since. While more is in use, and the backlog exceeds a
- * sixteenth of the limit, clients' and peers' writes wait. They wait only after a slice that has freed
+ * eviction last had nothing to do, or the least since. While more is in use, and the backlog exceeds its
+ * share of the limit, clients' and peers' writes wait. They wait only after a slice that has freed
  * something, so a node that cannot evict never holds them up.
  *
  * Expiry: each shard keeps house for its share of the partitions. node->expiry_ms has every partition's next
@@ -23,13 +23,13 @@
 
 #include "base/mark.h"
 #include "base/mutant.h"
+#include "base/shares.h"
 #include "command/memory_room.h"
 #include "store/hidden.h"
 #include "store/home.h"
 #include "store/usage.h"
 
 #define EVICT_LOOK    16  /* keys between two looks at the clock */
-#define BACKLOG_SHARE 16  /* of maxmemory: the backlog that writes may cause */
 #define SPARE_PICKS   8   /* partitions that may be busy or empty when keys are sampled */
 #define REFRESH_MAX   16  /* calls of partition_refresh_usage in one visit; an idle shard comes every 10 s */
 #define FREE_WORK     64  /* allocations that are freed in place of evicting a key */
@@ -287,8 +287,8 @@ uint64_t command_memory_room(const struct command_context *ctx)
 static bool falls_behind(const struct shard *shard)
 {
     const int64_t level = atomic_load_explicit(&shard->node->budget.level_bytes, memory_order_relaxed);
-    return memory_excess(shard) > (int64_t)shard->config.maxmemory_bytes / BACKLOG_SHARE && level &&
-           used_bytes(shard) > level;
+    return memory_excess(shard) > (int64_t)share_bytes(SHARE_EVICTION_LAG, shard->config.maxmemory_bytes) &&
+           level && used_bytes(shard) > level;
 }
 
 static void set_level(struct shard *shard, int64_t bytes)
@@ -327,7 +327,7 @@ static bool may_evict(const struct shard *shard)
     if (UNLIKELY(shard->modes & SHARD_MIRRORS)) return !shard->config.replica_ignore_maxmemory;
     if (UNLIKELY(shard->env.expiry_paused)) return false; /* an import into a cluster must stay complete */
     if (UNLIKELY(shard->modes & SHARD_DEFERS_EVICTION) &&
-        memory_excess(shard) <= (int64_t)(shard->config.maxmemory_bytes / 4))
+        memory_excess(shard) <= (int64_t)share_bytes(SHARE_START_EXCESS, shard->config.maxmemory_bytes))
         return false;
     return (LIKELY(!shard->pause_until_us) || shard->env.peers) && !home_makes_room(shard);
 }

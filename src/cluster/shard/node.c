@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "base/shares.h"
 #include "cluster/adopt/shard/service.h"
 #include "cluster/home/shard/service.h"
 #include "config/config_text.h"
@@ -14,8 +15,6 @@
 #define RUNS_ALONE                                                                                           \
     " is set but cluster-node-id is not, so this server runs alone. To join the cluster, give it an ID "     \
     "from 1 to 63 that no other node has"
-#define BACKLOG_DEFAULT (INT64_C(256) << 20)
-#define BACKLOG_LEAST   (INT64_C(1) << 20)
 
 /* ---- for the cluster thread ---- */
 
@@ -133,10 +132,8 @@ static enum cluster_storing look_at_storing(void *context, uint64_t ticket)
 
 static int64_t backlog_limit(const struct config *config)
 {
-    const uint64_t quarter = config->maxmemory_bytes / 4;
     if (config->cluster_backlog_size) return config->cluster_backlog_size;
-    if (!quarter || quarter > BACKLOG_DEFAULT) return BACKLOG_DEFAULT;
-    return quarter > BACKLOG_LEAST ? (int64_t)quarter : BACKLOG_LEAST;
+    return (int64_t)share_bytes(SHARE_BACKLOG, config->maxmemory_bytes);
 }
 
 void peers_configure(const struct node *node, const struct config *config)

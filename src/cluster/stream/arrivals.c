@@ -1,15 +1,13 @@
 /* The cluster thread's part of arrivals.h. */
 #include "cluster/internal.h"
 
-/* Two copies of a smaller frame always fit (shard/headroom.c). */
-#define LARGE_SHARE 32 /* of maxmemory */
-#define LARGE_BYTES (2U << 20)
+#include "base/shares.h"
 
 static uint64_t large_frame_bytes(const struct cluster_link *link)
 {
     const uint64_t limit = atomic_load(&link->thread->shared->eviction.limit_bytes);
     const uint64_t len = limit && link->state == LINK_OPEN ? link_reader_frame_len(&link->reader) : 0;
-    return len > limit / LARGE_SHARE + LARGE_BYTES ? len : 0;
+    return len > share_bytes(SHARE_LARGE_FRAME, limit) ? len : 0;
 }
 
 void arrivals_step(struct cluster_thread *t)

@@ -5,6 +5,7 @@
  */
 #include "io/world.h"
 #include "base/check.h"
+#include "base/shares.h"
 #include "io/heap.h"
 
 #include <errno.h>
@@ -189,15 +190,11 @@ bool io_may_write(const char *path)
     return access(path, W_OK) == 0;
 }
 
-#define HEAP_KEPT_BYTES (64 << 20) /* free at the end of a heap before it is given back */
-#define HEAP_MMAP_BYTES (4 << 20)  /* from here on a block is a mapping of its own */
-#define HEAP_KEPT_LEAST (2 << 20)
-#define HEAP_KEPT_SHARE 128 /* of maxmemory */
+#define HEAP_MMAP_BYTES (4 << 20) /* from here on a block is a mapping of its own */
 
 void io_heap_fit(uint64_t maxmemory_bytes)
 {
-    const uint64_t share = HEAP_KEPT_LEAST + maxmemory_bytes / HEAP_KEPT_SHARE;
-    mallopt(M_TRIM_THRESHOLD, maxmemory_bytes && share < HEAP_KEPT_BYTES ? (int)share : HEAP_KEPT_BYTES);
+    mallopt(M_TRIM_THRESHOLD, (int)share_bytes(SHARE_HEAP_KEPT, maxmemory_bytes));
 }
 
 static void end_by_signal(int number)

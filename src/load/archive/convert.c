@@ -68,7 +68,7 @@ static bool fits(struct converter *c, const struct log_replay *replay)
     }
     if (c->merge) bytes += merge_memory_bytes(c->merge);
     if (bytes > c->peak_bytes) c->peak_bytes = bytes;
-    c->is_too_large = c->output.subset.count < SCRATCH_SHARE && bytes > find_room(c->job);
+    c->is_too_large = c->output.subset.count < SCRATCH_SUBSETS_MAX && bytes > find_room(c->job);
     return !c->is_too_large;
 }
 

@@ -8,17 +8,16 @@
 #include "base/check.h"
 #include "base/span.h"
 #include "base/moment.h"
+#include "base/shares.h"
 #include "io/fiber.h"
 
-#define OBJECT_SHARE     64         /* of maxmemory */
-#define OBJECT_MIN_BYTES (1U << 20) /* smaller ones would need too many requests */
-#define STACK_BYTES      (256u << 10)
-#define START_US         2000000  /* a node with data waits no longer for the bucket's word */
-#define STOP_US          10000000 /* a node that stops waits no longer for one request */
-#define WATCH_US         250000
-#define COMPLAIN_US      60000000 /* between two lines about the same trouble */
-#define PATIENCE_US      30000000
-#define FAMILY_MAX       3
+#define STACK_BYTES (256u << 10)
+#define START_US    2000000  /* a node with data waits no longer for the bucket's word */
+#define STOP_US     10000000 /* a node that stops waits no longer for one request */
+#define WATCH_US    250000
+#define COMPLAIN_US 60000000 /* between two lines about the same trouble */
+#define PATIENCE_US 30000000
+#define FAMILY_MAX  3
 
 static int64_t sooner(int64_t a, int64_t b)
 {
@@ -62,8 +61,7 @@ void archive_warn(struct archive *a)
 uint64_t archive_object_room(const struct archive *a)
 {
     const uint64_t maxmemory = a->log ? atomic_load(&a->log->maxmemory_bytes) : a->host.maxmemory_bytes;
-    if (!maxmemory) return UINT64_MAX;
-    return maxmemory / OBJECT_SHARE > OBJECT_MIN_BYTES ? maxmemory / OBJECT_SHARE : OBJECT_MIN_BYTES;
+    return share_bytes(SHARE_ARCHIVE_OBJECT, maxmemory);
 }
 
 int64_t archive_time_ms(const struct archive *a)

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "base/shares.h"
 #include "crdt/partition/derived.h"
 #include "crdt/partition/early_eviction.h"
 #include "shard/execute.h"
@@ -13,10 +14,6 @@
 #include "store/evict.h"
 #include "store/mutate/mutate.h"
 
-/* Writes may exceed maxmemory by a sixteenth, so a node's own files usually load in one pass. */
-#define SLACK_SHARE     16
-#define SLACK_BYTES     (1U << 20)
-#define METADATA_SHARE  4 /* of maxmemory: a member may have so much beside its data, in its backlog */
 #define PROCESS_BYTES   (32U << 20) /* a node needs this, and 5/4 of maxmemory */
 #define EVICTED_AT_ONCE 32
 #define DEFRAGMENT_WORK 4096U
@@ -41,19 +38,22 @@ static uint64_t limit_bytes(const struct load_pass *pass, const struct shard *sh
     return largest > maxmemory ? largest : maxmemory;
 }
 
+/* Writes may exceed maxmemory too, so with this slack a node's own files usually load in one pass. */
 static bool has_room(const struct load_pass *pass, const struct shard *shard, uint64_t more_bytes)
 {
     const uint64_t maxmemory = limit_bytes(pass, shard);
-    return !maxmemory || used_bytes(shard) + more_bytes <= maxmemory + maxmemory / SLACK_SHARE + SLACK_BYTES;
+    return !maxmemory ||
+           used_bytes(shard) + more_bytes <= maxmemory + share_bytes(SHARE_LOAD_SLACK, maxmemory);
 }
 
 /* Files of a larger node can have more metadata, too. All shards are assumed to have as much as this. */
 static uint64_t excess_metadata_bytes(const struct load_pass *pass, const struct shard *shard)
 {
     const struct crdt_node *crdt = shard_node(shard)->crdt;
-    const uint64_t allowed = shard_config(shard)->maxmemory_bytes / METADATA_SHARE;
+    const uint64_t maxmemory = shard_config(shard)->maxmemory_bytes;
+    const uint64_t allowed = share_bytes(SHARE_LOAD_METADATA, maxmemory);
     uint64_t bytes = 0;
-    if (!crdt || !allowed) return 0;
+    if (!crdt || !maxmemory) return 0;
     for (unsigned id = pass->first; id < pass->end; id++)
         if (bitmap_has(&pass->wanted, id)) bytes += crdt_side_bytes(crdt->partitions[id]);
     if (pass->number == 0) bytes *= shard_node(shard)->loading.shards;

@@ -8,6 +8,7 @@
 #include "persist/archive/archive.h"
 #include "base/mark.h"
 #include "base/mutant.h"
+#include "base/shares.h"
 #include "config/config_text.h"
 #include "crdt/partition/durable.h"
 #include "persist/wal/failure.h"
@@ -23,14 +24,11 @@
 #include "shard/take.h"
 #include "store/last_changes.h"
 
-#define QUEUE_BYTES  (8u << 20)   /* on their way to the log: images wait above that */
-#define TURN_SLICES  16           /* of an image */
-#define DOTTED_SLICE 4            /* a full slice of a member counts as so many: its cells cost more */
-#define TURN_US      250          /* ... for so long */
-#define RETRY_US     1000         /* ... or after this time, if it had to wait */
-#define BEHIND_BYTES (256u << 20) /* ... and writes above that, */
-#define BEHIND_LEAST (4u << 20)   /* ... or above this plus a share of maxmemory */
-#define BEHIND_SHARE 16
+#define QUEUE_BYTES  (8u << 20) /* on their way to the log: images wait above that */
+#define TURN_SLICES  16         /* of an image */
+#define DOTTED_SLICE 4          /* a full slice of a member counts as so many: its cells cost more */
+#define TURN_US      250        /* ... for so long */
+#define RETRY_US     1000       /* ... or after this time, if it had to wait */
 
 /* The service's state on one shard. */
 struct persist_shard {
@@ -455,9 +453,7 @@ static bool queue_exceeds(const struct shard *shard, int64_t bytes)
 /* Writes wait above this. */
 static int64_t queue_limit(const struct shard *shard)
 {
-    const uint64_t maxmemory = shard_config(shard)->maxmemory_bytes;
-    const uint64_t share = BEHIND_LEAST + maxmemory / BEHIND_SHARE;
-    return maxmemory && share < BEHIND_BYTES ? (int64_t)share : BEHIND_BYTES;
+    return (int64_t)share_bytes(SHARE_WAL_QUEUE, shard_config(shard)->maxmemory_bytes);
 }
 
 bool persist_is_behind(const struct shard *shard)

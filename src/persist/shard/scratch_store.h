@@ -5,10 +5,10 @@
 #ifndef WEFT_PERSIST_SHARD_SCRATCH_STORE_H
 #define WEFT_PERSIST_SHARD_SCRATCH_STORE_H
 
+#include "base/shares.h"
 #include "shard/node.h"
 
-#define SCRATCH_SHARE 32         /* of maxmemory, */
-#define SCRATCH_BYTES (2U << 20) /* ... plus this, is loaded at once */
+#define SCRATCH_SUBSETS_MAX (share_rule_of(SHARE_SCRATCH).divisor)
 
 struct scratch_store {
     const struct node *node;
@@ -20,14 +20,14 @@ struct scratch_store {
 /* How much to load at once. */
 static inline uint64_t scratch_store_room(uint64_t maxmemory_bytes)
 {
-    return maxmemory_bytes ? SCRATCH_BYTES + maxmemory_bytes / SCRATCH_SHARE : UINT64_MAX;
+    return share_bytes(SHARE_SCRATCH, maxmemory_bytes);
 }
 
 /* In how many subsets (store/replay/subset.h) to load a partition of so many bytes. Each costs a reading. */
 static inline uint16_t scratch_store_count_subsets(uint64_t maxmemory_bytes, uint64_t bytes)
 {
     const uint64_t count = 1 + bytes / scratch_store_room(maxmemory_bytes);
-    return (uint16_t)(count < SCRATCH_SHARE ? count : SCRATCH_SHARE);
+    return (uint16_t)(count < SCRATCH_SUBSETS_MAX ? count : SCRATCH_SUBSETS_MAX);
 }
 
 /* About what a copy of the node's partition would take now. It need not be locked, and may be NULL. */

@@ -3,13 +3,12 @@
 
 #include <stdlib.h>
 
+#include "base/shares.h"
 #include "persist/wal/home_entry.h"
 #include "script/source_record.h"
 #include "store/rdb/rdb_entry.h"
 
-#define RECENT_BYTES (8U << 20)  /* in each of the store's two buffers, and one more entry */
-#define RECENT_SHARE 32          /* ... or this share of maxmemory */
-#define ENTRY_BYTES  (64U << 20) /* a larger one leaves a gap */
+#define ENTRY_BYTES (64U << 20) /* a larger one leaves a gap */
 
 /* ---- looking ahead ---- */
 
@@ -62,7 +61,7 @@ static void keep_recent(const struct home_share *share, struct slice entry)
     struct home_store *store = share->store;
     const uint64_t maxmemory = share->env->config->maxmemory_bytes;
     const uint64_t bytes = buffer_len(&store->recent[1]);
-    if (bytes > RECENT_BYTES || (maxmemory && bytes > maxmemory / RECENT_SHARE)) {
+    if (bytes > share_bytes(SHARE_HOME_RECENT, maxmemory)) {
         const struct buffer older = store->recent[0];
         store->recent[0] = store->recent[1];
         store->recent[1] = older;

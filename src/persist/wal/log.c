@@ -9,27 +9,26 @@
 
 #include "base/check.h"
 #include "base/mutant.h"
+#include "base/shares.h"
 #include "base/span.h"
 #include "io/loop.h"
 #include "persist/wal/failure.h"
 #include "persist/wal/cancel.h"
 
-#define SEGMENT_BYTES     (64u << 20)         /* as shipped: tests have smaller ones */
-#define SEGMENT_SHARE     8                   /* of maxmemory, if that is less, */
-#define SEGMENT_BYTES_MIN (1U << 20)          /* but at least this */
-#define BLOCKS_MAX        (UINT64_C(1) << 32) /* of a segment */
-#define TAKE_US           50000      /* between two looks for units, where they are not synced at once, */
-#define TAKE_BYTES        (1u << 20) /* or as long as about so many take to come: */
-#define TAKE_MIN_US       5000       /* memory is used again while processors have it in their caches */
-#define FORGET_BYTES      (1u << 20) /* of a segment, together */
-#define SYNC_US           400000     /* "everysec": a sync begins when changes are so old */
-#define LATE_US           900000     /* ... and replies wait from here on */
-#define RETRY_US          1000000
-#define GATHER_PART       3    /* ... of the time of a sync: the next group may gather for so long, */
-#define GATHER_US         5000 /* but no longer, when a disk has stood still */
-#define BUSY_US           50   /* until the next look at a lane that a thread has left in the middle */
-#define IDLE_US           1000000
-#define OFF_US            60000000
+#define SEGMENT_BYTES (64u << 20)         /* as shipped: tests have smaller ones */
+#define BLOCKS_MAX    (UINT64_C(1) << 32) /* of a segment */
+#define TAKE_US       50000      /* between two looks for units, where they are not synced at once, */
+#define TAKE_BYTES    (1u << 20) /* or as long as about so many take to come: */
+#define TAKE_MIN_US   5000       /* memory is used again while processors have it in their caches */
+#define FORGET_BYTES  (1u << 20) /* of a segment, together */
+#define SYNC_US       400000     /* "everysec": a sync begins when changes are so old */
+#define LATE_US       900000     /* ... and replies wait from here on */
+#define RETRY_US      1000000
+#define GATHER_PART   3    /* ... of the time of a sync: the next group may gather for so long, */
+#define GATHER_US     5000 /* but no longer, when a disk has stood still */
+#define BUSY_US       50   /* until the next look at a lane that a thread has left in the middle */
+#define IDLE_US       1000000
+#define OFF_US        60000000
 
 void log_say(struct log *log, enum config_log level, const char *format, ...)
 {
@@ -49,8 +48,7 @@ static int64_t sooner(int64_t a, int64_t b)
 uint64_t log_segment_bytes(const struct log *log)
 {
     const uint64_t maxmemory = atomic_load_explicit(&log->maxmemory_bytes, memory_order_relaxed);
-    const uint64_t share = maxmemory / SEGMENT_SHARE;
-    const uint64_t bytes = share > SEGMENT_BYTES_MIN ? share : SEGMENT_BYTES_MIN;
+    const uint64_t bytes = share_bytes(SHARE_WAL_SEGMENT, maxmemory);
     return maxmemory && bytes < log->segment_bytes ? bytes : log->segment_bytes;
 }
 

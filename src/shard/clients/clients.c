@@ -12,6 +12,7 @@
 
 #include "base/mark.h"
 #include "base/mutant.h"
+#include "base/shares.h"
 #include "session/client.h"
 #include "session/relay.h"
 #include "session/sending.h"
@@ -28,8 +29,7 @@
     (1U << 19)                  /* a member begins with any of so many; 33 million more fit into 31 bits */
 #define DEAF_US     60000000    /* for so long a client that sends no more may leave its replies unread */
 #define HEAVY_BYTES (32u << 10) /* of a client's buffers: more than an idle one has */
-#define TRIM_BYTES  (2U << 20)  /* of freed output may stay in a shard's heap, */
-#define TRIM_SHARE  16          /* ... plus its part of this share of maxmemory */
+#define TRIM_BYTES  (2U << 20)  /* of freed output may stay in a shard's heap, beside its share */
 
 /* ---- accepting (shard 0) ---- */
 
@@ -348,7 +348,8 @@ static void trim_heap_if_due(struct shard *shard, size_t freed_bytes)
     const uint64_t maxmemory = shard->config.maxmemory_bytes;
     if (!maxmemory) return;
     shard->untrimmed_bytes += freed_bytes;
-    if (shard->untrimmed_bytes < TRIM_BYTES + maxmemory / TRIM_SHARE / shard->actors) return;
+    if (shard->untrimmed_bytes < TRIM_BYTES + share_bytes(SHARE_FREED_OUTPUT, maxmemory) / shard->actors)
+        return;
     shard->untrimmed_bytes = 0;
     malloc_trim(0);
 }

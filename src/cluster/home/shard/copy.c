@@ -3,10 +3,9 @@
 #include "cluster/home/shard/service.h"
 
 #include "base/mutant.h"
+#include "base/shares.h"
 
-#define PART_BYTES   (64U << 10)
-#define BEHIND_MOST  (256U << 20)
-#define BEHIND_SHARE 32 /* of maxmemory */
+#define PART_BYTES (64U << 10)
 
 struct home_copy {
     struct home_copy *next;
@@ -138,9 +137,7 @@ static void move_to_end(struct home_copy **at)
 /* Bytes of changes that may wait for a follower. They become one part, which both nodes copy. */
 static uint64_t behind_limit(const struct home_shard *own)
 {
-    const uint64_t maxmemory = shard_config(own->shard)->maxmemory_bytes;
-    const uint64_t bytes = HOME_WINDOW_BYTES + maxmemory / BEHIND_SHARE;
-    return maxmemory && bytes < BEHIND_MOST ? bytes : BEHIND_MOST;
+    return share_bytes(SHARE_HOME_BEHIND, shard_config(own->shard)->maxmemory_bytes);
 }
 
 /* One part in a call, however many followers wait. They take turns. */

@@ -2,6 +2,7 @@
  * is stopping. See service.h. */
 #include "cluster/home/shard/service.h"
 
+#include "base/shares.h"
 #include "persist/shard/persist.h"
 
 void home_report_start(struct node *node, const struct config *config)
@@ -28,8 +29,8 @@ void home_report_memory(struct home_shard *own)
 {
     const int64_t limit = (int64_t)shard_config(own->shard)->maxmemory_bytes;
     const int64_t room = limit ? limit - node_memory(shard_node(own->shard)) : INT64_MAX;
-    atomic_store_explicit(&own->shared->spare_bytes, room > limit / 4 ? room : limit / 4,
-                          memory_order_relaxed);
+    const int64_t least = limit ? (int64_t)share_bytes(SHARE_HOME_COPY, (uint64_t)limit) : 0;
+    atomic_store_explicit(&own->shared->spare_bytes, room > least ? room : least, memory_order_relaxed);
 }
 
 void home_report_stop(struct home_shard *own)

@@ -1,8 +1,7 @@
 /* The waves in which keys leave the home when memory is short. See move.h. */
 #include "cluster/home/shard/move.h"
 
-#define WAVE_SHARE     32         /* of maxmemory: so much may exist twice on a full node, */
-#define WAVE_MIN_BYTES (2U << 20) /* ... or this */
+#include "base/shares.h"
 
 static uint64_t used_bytes(const struct home_shard *own)
 {
@@ -16,7 +15,7 @@ static uint64_t room_bytes(const struct home_shard *own)
     const uint64_t maxmemory = shard_config(own->shard)->maxmemory_bytes;
     const uint64_t used = used_bytes(own);
     const uint64_t spare = used < maxmemory ? (maxmemory - used) / 2 : 0;
-    const uint64_t least = maxmemory / WAVE_SHARE > WAVE_MIN_BYTES ? maxmemory / WAVE_SHARE : WAVE_MIN_BYTES;
+    const uint64_t least = share_bytes(SHARE_HOME_WAVE, maxmemory);
     if (!maxmemory) return UINT64_MAX;
     return spare > least ? spare : least;
 }

@@ -1,0 +1,60 @@
+/* The shares of maxmemory fit into the bound, at every size. */
+#include <stdarg.h>
+#include <stddef.h>
+#include <setjmp.h>
+#include <stdint.h>
+#include <cmocka.h>
+
+#include "base/shares.h"
+
+#define MB (UINT64_C(1) << 20)
+
+#define FOR_SIZES(m) for (uint64_t m = MB; m < UINT64_C(1) << 44; m += m / 4)
+
+static uint64_t held_bytes(enum share share, uint64_t maxmemory)
+{
+    return share_bytes(share, maxmemory) * share_rule_of(share).held_percent / 100;
+}
+
+static void the_standing_shares_and_any_other_fit(void **state)
+{
+    FOR_SIZES(m) {
+        uint64_t standing = 0;
+        for (enum share share = 0; share < SHARE_COUNT; share++)
+            if (share_rule_of(share).kind == SHARE_IS_STANDING) standing += held_bytes(share, m);
+        for (enum share share = 0; share < SHARE_COUNT; share++)
+            if (share_rule_of(share).kind == SHARE_IS_OCCASIONAL)
+                assert_in_range(standing + held_bytes(share, m), 1, share_bytes(SHARE_HEADROOM, m));
+    }
+}
+
+static void making_room_for_a_copy_holds_up_no_writer(void **state)
+{
+    FOR_SIZES(m) assert_true(share_bytes(SHARE_CLAIM_STEP, m) < share_bytes(SHARE_EVICTION_LAG, m));
+}
+
+static void two_copies_of_a_frame_that_is_not_announced_fit(void **state)
+{
+    FOR_SIZES(m) assert_true(2 * share_bytes(SHARE_LARGE_FRAME, m) <= share_bytes(SHARE_COPIES, m));
+}
+
+static void a_share_keeps_within_its_limits(void **state)
+{
+    assert_int_equal(share_bytes(SHARE_BACKLOG, 2 * MB), MB);
+    assert_int_equal(share_bytes(SHARE_BACKLOG, 100 * MB), 25 * MB);
+    assert_int_equal(share_bytes(SHARE_BACKLOG, 2000 * MB), 256 * MB);
+    assert_int_equal(share_bytes(SHARE_BACKLOG, 0), 256 * MB);
+    assert_int_equal(share_bytes(SHARE_SCRATCH, 64 * MB), 4 * MB);
+    assert_int_equal(share_bytes(SHARE_SCRATCH, 0), UINT64_MAX);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(the_standing_shares_and_any_other_fit),
+        cmocka_unit_test(making_room_for_a_copy_holds_up_no_writer),
+        cmocka_unit_test(two_copies_of_a_frame_that_is_not_announced_fit),
+        cmocka_unit_test(a_share_keeps_within_its_limits),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
