@@ -4,7 +4,7 @@
 #include "base/mutant.h"
 
 #define SLOW_US     8000000    /* behind, after which a gateway gives up */
-#define HANDOVER_US 1000000    /* for neighbours that have resigned earlier to take over again */
+#define RETRY_US    300000000  /* until it is the gateway again, once it is not behind */
 #define LARGE_BYTES (1U << 20) /* of a frame, which the next gateway would have to begin again */
 
 bool gateway_expects_link(const struct cluster_link *link, const struct replog *log)
@@ -119,37 +119,39 @@ static bool starves_neighbours(const struct cluster_thread *t, const struct repl
     return has_any;
 }
 
+static bool is_far_behind(const struct cluster_thread *t, unsigned node)
+{
+    return t->checks[node].report && t->now_us > t->checks[node].began_us + SLOW_US;
+}
+
 static bool is_slow_gateway(const struct cluster_link *link)
 {
     const struct cluster_thread *t = link->thread;
-    const struct report_check *check = &t->checks[link->log->node];
     if (t->now_us < t->gateways.since_us[link->log->node] + SLOW_US || t->repair.route ||
         link_reader_frame_len(&link->reader) > LARGE_BYTES)
         return false;
-    return (check->report && t->now_us > check->began_us + SLOW_US) || starves_neighbours(t, link->log);
+    return is_far_behind(t, link->log->node) || starves_neighbours(t, link->log);
 }
 
 static void update_resigned(struct cluster_thread *t)
 {
     struct gateways *own = &t->gateways;
-    uint64_t offered = 0, reached = 0;
-    for (const struct cluster_link *link = t->links; link; link = link->next) {
-        if (!can_feed(link) || t->status->state != MEMBERSHIP_SERVING) continue;
-        offered |= find_offered(link);
-        reached |= link->peer_linked;
-    }
-    own->resigned &= t->distances.far & t->status->linked;
+    uint64_t offered = 0;
+    for (const struct cluster_link *link = t->links; link; link = link->next)
+        if (can_feed(link) && t->status->state == MEMBERSHIP_SERVING)
+            offered |= find_offered(link) & link->peer_linked;
+    own->resigned &= offered & t->status->linked;
     for (const struct cluster_link *link = t->links; link; link = link->next) {
         if (link->state != LINK_OPEN || !(t->distances.far & node_id_bit(link->log->node))) continue;
         const unsigned node = link->log->node;
         const uint64_t bit = node_id_bit(node);
         if (own->resigned & bit) {
-            if (offered & bit || t->now_us < own->since_us[node] + HANDOVER_US) continue;
+            if (t->now_us < own->since_us[node] + RETRY_US || is_far_behind(t, node)) continue;
             own->resigned &= ~bit;
             own->since_us[node] = t->now_us;
         } else if (membership_route(t->membership, link->log->origin) != link->id) {
             own->since_us[node] = t->now_us;
-        } else if (reached & bit && is_slow_gateway(link)) {
+        } else if (offered & bit && is_slow_gateway(link)) {
             own->resigned |= bit;
             own->since_us[node] = t->now_us;
             cluster_notify(t, node, CONFIG_LOG_NOTICE,

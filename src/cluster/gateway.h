@@ -8,9 +8,9 @@
  * A node declines a member that it cannot reach although a peer can, or from which its last repair has
  * failed. So after a split nobody has to guess whether the gateway is still dialling.
  *
- * A gateway that stays far behind a member, or whose neighbours all stay far behind it, *resigns*: it declines
- * that member, and follows it through the next gateway for as long as there is one. If the whole line is too
- * slow, the nodes so take turns, and data still crosses once.
+ * A gateway that stays far behind a member, or whose neighbours all stay far behind it, *resigns*. It
+ * declines that member, and follows it through the next gateway. The last one stays, as the whole line must
+ * be slow then. A node that has resigned tries again after some minutes.
  *
  * A repair from afar that has begun goes on, whoever the gateway is by then; of two, that of the higher ID.
  * The neighbours begin none until they have all that it has brought.

@@ -7,6 +7,7 @@
 #define ACK_US       10000        /* between two acknowledgements that nobody waits for */
 #define COPY_MAX     2048         /* a shorter frame is copied into the output buffer, */
 #define COPIED_BYTES (128U << 10) /* ... up to so much at a time */
+#define FAR_BYTES    (128U << 10) /* of frames at a time to another site, whose gateway may change */
 
 /* ---- sending ---- */
 
@@ -147,12 +148,14 @@ static void send_frames(struct cluster_link *link, struct link_follow *follow)
     size_t bytes = 0;
     int count = 0;
     if (follow->position >= log->received) return;
+    const bool is_far = link->thread->distances.far & node_id_bit(link->log->node);
     const struct bitmap256 left_out = bitmap_or(link->log->spread.ignored, withheld_partitions(link, follow));
     for (size_t i = replog_find(log, follow->position);
          i < log->count && link->sending_count < IO_SEND_SLICES_MAX - 1; i++, count++) {
         struct frame *frame = replog_at(log, i);
         if (frame->after > follow->position) break; /* its LINK_GAP would overtake the frames before it */
-        if (!send_frame(link, frame, left_out)) break;
+        if ((is_far && link->sending_count && bytes >= FAR_BYTES) || !send_frame(link, frame, left_out))
+            break;
         follow->position = frame->position;
         bytes += frame->len;
     }

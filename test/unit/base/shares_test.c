@@ -7,9 +7,8 @@
 
 #include "base/shares.h"
 
-#define MB (UINT64_C(1) << 20)
-
-#define FOR_SIZES(m) for (uint64_t m = MB; m < UINT64_C(1) << 44; m += m / 4)
+#define MB      (UINT64_C(1) << 20)
+#define LARGEST (UINT64_C(1) << 44)
 
 static uint64_t held_bytes(enum share share, uint64_t maxmemory)
 {
@@ -18,7 +17,7 @@ static uint64_t held_bytes(enum share share, uint64_t maxmemory)
 
 static void the_standing_shares_and_any_other_fit(void **state)
 {
-    FOR_SIZES(m) {
+    for (uint64_t m = MB; m < LARGEST; m += m / 4) {
         uint64_t standing = 0;
         for (enum share share = 0; share < SHARE_COUNT; share++)
             if (share_rule_of(share).kind == SHARE_IS_STANDING) standing += held_bytes(share, m);
@@ -30,12 +29,14 @@ static void the_standing_shares_and_any_other_fit(void **state)
 
 static void making_room_for_a_copy_holds_up_no_writer(void **state)
 {
-    FOR_SIZES(m) assert_true(share_bytes(SHARE_CLAIM_STEP, m) < share_bytes(SHARE_EVICTION_LAG, m));
+    for (uint64_t m = MB; m < LARGEST; m += m / 4)
+        assert_true(share_bytes(SHARE_CLAIM_STEP, m) < share_bytes(SHARE_EVICTION_LAG, m));
 }
 
 static void two_copies_of_a_frame_that_is_not_announced_fit(void **state)
 {
-    FOR_SIZES(m) assert_true(2 * share_bytes(SHARE_LARGE_FRAME, m) <= share_bytes(SHARE_COPIES, m));
+    for (uint64_t m = MB; m < LARGEST; m += m / 4)
+        assert_true(2 * share_bytes(SHARE_LARGE_FRAME, m) <= share_bytes(SHARE_COPIES, m));
 }
 
 static void a_share_keeps_within_its_limits(void **state)
