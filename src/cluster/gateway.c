@@ -3,9 +3,9 @@
 
 #include "base/mutant.h"
 
-#define SLOW_US     8000000    /* behind, after which a gateway gives up */
-#define RETRY_US    300000000  /* until it is the gateway again, once it is not behind */
-#define LARGE_BYTES (1U << 20) /* of a frame, which the next gateway would have to begin again */
+#define SLOW_US     8000000   /* behind, after which a gateway gives up */
+#define RETRY_US    300000000 /* until it is the gateway again, once it is not behind */
+#define LARGE_BYTES (1U << 20)
 
 bool gateway_expects_link(const struct cluster_link *link, const struct replog *log)
 {
@@ -119,18 +119,28 @@ static bool starves_neighbours(const struct cluster_thread *t, const struct repl
     return has_any;
 }
 
-static bool is_far_behind(const struct cluster_thread *t, unsigned node)
+/* Are frames still missing that the peer has reported long ago? */
+static bool is_far_behind(const struct cluster_link *link)
 {
-    return t->checks[node].report && t->now_us > t->checks[node].began_us + SLOW_US;
+    const struct cluster_thread *t = link->thread;
+    const struct report_check *check = &t->checks[link->log->node];
+    return check->report && t->now_us > check->began_us + SLOW_US &&
+           link->log->received < vectors_own_position(check->report);
+}
+
+/* A repair or a large frame, which the next gateway would have to begin again. */
+static bool is_in_transfer(const struct cluster_thread *t)
+{
+    for (const struct cluster_link *link = t->links; link; link = link->next)
+        if (link->state == LINK_OPEN && link_reader_frame_len(&link->reader) > LARGE_BYTES) return true;
+    return t->repair.route != NULL;
 }
 
 static bool is_slow_gateway(const struct cluster_link *link)
 {
     const struct cluster_thread *t = link->thread;
-    if (t->now_us < t->gateways.since_us[link->log->node] + SLOW_US || t->repair.route ||
-        link_reader_frame_len(&link->reader) > LARGE_BYTES)
-        return false;
-    return is_far_behind(t, link->log->node) || starves_neighbours(t, link->log);
+    return t->now_us >= t->gateways.since_us[link->log->node] + SLOW_US &&
+           (is_far_behind(link) || starves_neighbours(t, link->log)) && !is_in_transfer(t);
 }
 
 static void update_resigned(struct cluster_thread *t)
@@ -146,7 +156,7 @@ static void update_resigned(struct cluster_thread *t)
         const unsigned node = link->log->node;
         const uint64_t bit = node_id_bit(node);
         if (own->resigned & bit) {
-            if (t->now_us < own->since_us[node] + RETRY_US || is_far_behind(t, node)) continue;
+            if (t->now_us < own->since_us[node] + RETRY_US || is_far_behind(link)) continue;
             own->resigned &= ~bit;
             own->since_us[node] = t->now_us;
         } else if (membership_route(t->membership, link->log->origin) != link->id) {
