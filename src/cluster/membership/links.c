@@ -128,6 +128,15 @@ static void update_linked(struct membership *m)
             m->status.linked |= node_bit(origin_node(link->origin));
 }
 
+/* When two nodes dial each other at once, one link ends because the other is about to open. */
+static bool may_be_replaced(const struct membership *m, const struct link *open)
+{
+    for (const struct link *link = m->links; link < m->links + m->link_end; link++)
+        if (link->phase == LINK_GREETING && (!link->is_ours || link->target == origin_node(open->origin)))
+            return true;
+    return false;
+}
+
 void links_close(struct membership *m, struct link *link, enum membership_cause cause)
 {
     CHECK(link->phase != LINK_FREE);
@@ -138,7 +147,7 @@ void links_close(struct membership *m, struct link *link, enum membership_cause 
                link->target && link->phase == LINK_GREETING ? &m->targets[link->target].address : NULL);
     if ((is_trouble || cause == CAUSE_TLS) && link->target >= FIRST_SEED && link->target < FIRST_MEET)
         m->targets[link->target].reached_ms = m->now_ms; /* a seed that refuses is not unreachable as well */
-    if (link->phase == LINK_OPEN && !link->is_tunnel)
+    if (link->phase == LINK_OPEN && !link->is_tunnel && !may_be_replaced(m, link))
         m->status.unreachable |= node_bit(origin_node(link->origin));
     if (link->phase == LINK_GREETING && link->is_hinted) m->status.unreachable |= node_bit(link->target);
     if (link->phase == LINK_OPEN)
