@@ -258,9 +258,12 @@ static void note_link(struct cluster_link *link)
 static bool is_successor(const struct cluster_link *link, const struct replog *log)
 {
     const struct cluster_thread *t = link->thread;
+    const struct member_entry *entry =
+        &t->status->table.entries[log->node]; /* gossip may restore an old one */
     for (const struct replog *other = t->all_logs; other; other = other->next) {
         if (other == log || other->node != log->node || !other->was_linked) continue;
-        if (log == link->log || (cluster_is_current(t, log) && !cluster_is_current(t, other))) return true;
+        if (log == link->log || (entry->origin == log->origin && entry->replaces == other->origin))
+            return true;
     }
     return false;
 }
