@@ -2,6 +2,7 @@
 #include "cluster/internal.h"
 
 #define WINDOW_BYTES  (1U << 20)
+#define ACK_BYTES     (WINDOW_BYTES / 4)
 #define RELAYED_BYTES (64U << 20) /* that wait on one link; beyond it, tunnels are closed */
 #define UNLINKED_US   500000      /* a direct link often comes back at once */
 #define RETRY_US      1000000
@@ -56,9 +57,12 @@ void tunnel_send(struct cluster_link *link, const struct io_slice *slices, int c
     for (int i = 0; i < count; i++) link->tunnel.sent += slices[i].len;
 }
 
+/* A direct link often replaces a tunnel soon, and what is under way is then sent again. So the window grows
+ * with use. */
 bool tunnel_has_room(const struct cluster_link *link)
 {
-    return link->tunnel.sent - link->tunnel.acked < WINDOW_BYTES;
+    const uint64_t window = ACK_BYTES + link->tunnel.acked / 8;
+    return link->tunnel.sent - link->tunnel.acked < (window < WINDOW_BYTES ? window : WINDOW_BYTES);
 }
 
 /* ---- the node in the middle ---- */
@@ -176,7 +180,7 @@ static void tick(struct cluster_thread *t)
 static void step(struct cluster_thread *t)
 {
     for (struct cluster_link *link = t->links; link; link = link->next)
-        if (link->tunnel.received - link->tunnel.told_received >= WINDOW_BYTES / 4 && !link->is_paused)
+        if (link->tunnel.received - link->tunnel.told_received >= ACK_BYTES && !link->is_paused)
             post_own(link, TUNNEL_DATA, NULL, 0);
 }
 
