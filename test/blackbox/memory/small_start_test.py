@@ -264,12 +264,13 @@ def members_whose_data_has_shrunk_load_it_whole(t):
     for patterns in 'h:*', 'h:':
         with homed(t, 2, *MEMBER, keys=patterns) as cluster:
             writer = cluster.nodes[wait_home(cluster)]
+            for node in cluster.nodes:  # in a slow run, a rule would save the data after it has shrunk
+                cluster.call(node, 'CONFIG', 'SET', 'save', '')
             fill(writer)
             shrink(writer)
             before = cluster.wait_equal()
             cluster.wait_stable()
             for server in cluster.nodes.values():
-                server.conn()('CONFIG', 'SET', 'save', '')
                 server.args += limit('allkeys-lru')
             restart_all(cluster, in_order=True)
             for server in cluster.nodes.values():
