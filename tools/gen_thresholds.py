@@ -18,7 +18,8 @@ PAGE = 'docs/reference/thresholds.md'
 # Files in src/, a size, and what happens there. {NAME} is a #define of those files, and {TEXT /} the divisor that
 # follows that text in them.
 ROWS = (
-    ('persist/shard/persist_commands.c', 'M', 'Limits an `auto-aof-rewrite-min-size` of up to {USUAL_REWRITE_BYTES}'),
+    ('persist/shard/persist_commands.c', 'M, at least {LEAST_REWRITE_BYTES}',
+     'Limits an `auto-aof-rewrite-min-size` of up to {USUAL_REWRITE_BYTES}'),
     ('replication/primary/followers_lead.c', 'S, at most {MEMORY_LEAST}',
      'The backlog for Redis replicas overflows to disk, unless `repl-backlog-size` is larger. With '
      '`repl-backlog-disk-size 0` it has {MEMORY_LEAST}'),

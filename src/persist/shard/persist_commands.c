@@ -10,7 +10,8 @@
 #include <stdio.h>
 
 #define USUAL_REWRITE_BYTES (64U << 20)
-#define RETRY_S             5 /* between two tries of a rule */
+#define LEAST_REWRITE_BYTES (8U << 20) /* however small maxmemory is */
+#define RETRY_S             5          /* between two tries of a rule */
 
 static struct log *log_of(struct command_context *ctx)
 {
@@ -134,7 +135,8 @@ static bool is_due(const struct config *config, uint64_t changes, int64_t since_
 static uint64_t least_rewritten_bytes(const struct config *config)
 {
     const uint64_t least = (uint64_t)config->auto_aof_rewrite_min_size, maxmemory = config->maxmemory_bytes;
-    return maxmemory && maxmemory < least && least <= USUAL_REWRITE_BYTES ? maxmemory : least;
+    const uint64_t fitting = maxmemory > LEAST_REWRITE_BYTES ? maxmemory : LEAST_REWRITE_BYTES;
+    return maxmemory && fitting < least && least <= USUAL_REWRITE_BYTES ? fitting : least;
 }
 
 /* The log has grown by so much over its image. */
