@@ -26,7 +26,9 @@ static inline uint64_t scratch_store_room(uint64_t maxmemory_bytes)
 /* In how many subsets (store/replay/subset.h) to load a partition of so many bytes. Each costs a reading. */
 static inline uint16_t scratch_store_count_subsets(uint64_t maxmemory_bytes, uint64_t bytes)
 {
-    const uint64_t count = 1 + bytes / scratch_store_room(maxmemory_bytes);
+    const uint64_t room = scratch_store_room(maxmemory_bytes);
+    CHECK(room > 0);
+    const uint64_t count = 1 + bytes / room;
     return (uint16_t)(count < SCRATCH_SUBSETS_MAX ? count : SCRATCH_SUBSETS_MAX);
 }
 
