@@ -148,7 +148,6 @@ struct cluster_link {
     int sending_count;
     struct link_queues queues;
     struct link_pace pace;
-    int64_t out_parcel_bytes, sending_parcel_bytes;
     bool is_sending, is_send_lazy;
     bool is_held;                          /* by the peer's LINK_HOLD */
     struct slice rest[IO_SEND_SLICES_MAX]; /* of what is being sent: not compressed yet */
@@ -169,9 +168,14 @@ struct cluster_link {
     uint32_t told_version; /* of this node's origins */
     struct link_follow *follows;
     unsigned follow_count, follow_turn;
-    uint64_t told_published;              /* a version of stream/missed.c */
-    uint64_t told_fences;                 /* ... of stream/fences.c */
-    uint64_t told_barrier;                /* ... of barrier/thread.c */
+    uint64_t told_published; /* a version of stream/missed.c */
+    uint64_t told_fences;    /* ... of stream/fences.c */
+    uint64_t told_barrier;   /* ... of barrier/thread.c */
+    uint64_t sent_parcels;
+    struct link_echo {
+        bool is_due;
+        uint64_t after_parcels;
+    } echoes[2];                          /* repair/echo.c: a question and an answer */
     struct bitmap256 untold_repairs;      /* stream/withheld.c */
     uint64_t asked, ack_wanted, ack_sent; /* positions */
     int64_t acked_us, opened_us;
@@ -435,7 +439,7 @@ void subscribers_end_follow(struct link_follow *follow);
 /* ---- stream/withheld.c ---- */
 void withheld_begin(const struct cluster_link *link, struct link_follow *follow); /* after a gap */
 struct bitmap256 withheld_partitions(const struct cluster_link *link, struct link_follow *follow);
-void withheld_note_exchange(struct cluster_thread *t, unsigned partition); /* this node begins a repair */
+void withheld_note_repair(struct cluster_thread *t, struct bitmap256 partitions); /* it wants their frames */
 
 /* ---- stream/replog.c ---- */
 static inline bool replog_is_heard(const struct cluster_thread *t, const struct replog *log)
@@ -482,7 +486,7 @@ bool catch_up_is_stalled(const struct cluster_thread *t, const struct cluster_li
 /* ---- repair/route.c ---- */
 struct parcel_route *route_open(struct cluster_link *link); /* NULL: no memory */
 void route_detach(struct cluster_link *link);
-void route_send(struct cluster_thread *t, struct parcel *parcel); /* takes it */
+void route_send(struct parcel *parcel); /* takes it */
 size_t routes_kept_bytes(const struct cluster_thread *t);
 
 /* ---- repair/pass.c ---- */

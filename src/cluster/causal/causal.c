@@ -223,6 +223,7 @@ static void stage(struct cluster_thread *t)
     if (!is_repairing(t)) order->failures = 0;
     if (!base || link->state != LINK_OPEN) return;
     if (!order->asked_after) {
+        withheld_note_repair(t, bitmap_all());
         order->asked_after = t->exchanges;
         order->asked_us = t->now_us;
         order->retry_us = 0;

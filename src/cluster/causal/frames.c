@@ -62,6 +62,7 @@ static bool is_ready(const struct cluster_thread *t, const struct replog *log, c
     if (frame->after > log->causal.planned) return false;
     if (MUTANT(effects_first)) return true;
     if (t->spread.is_partial) return true;
+    if (atomic_load(&frame->is_damaged)) return false;
     for (struct reader reader = reader_of(frame->causes); positions_next(&reader, &alias, &position);)
         if (!t->logs[alias] || t->logs[alias]->causal.planned < position) return false;
     return true;

@@ -155,11 +155,6 @@ static void end_send(struct cluster_link *link)
 {
     for (int i = 0; i < link->sending_count; i++) frame_release(link->sending_frames[i]);
     if (link->queues.sent) link_queues_end_send(&link->queues);
-    /* Not before the queue is empty, or a repair could keep it from ever having room for frames. */
-    if (link->sending_parcel_bytes && link->route && !link->queues.channels[CHANNEL_STREAM].bytes) {
-        atomic_fetch_sub(&link->route->unsent_bytes, link->sending_parcel_bytes);
-        link->sending_parcel_bytes = 0;
-    }
     if ((size_t)(link->sending.end - link->sending.begin) > KEPT_BYTES) buffer_free(&link->sending);
     buffer_clear(&link->sending);
     link->sending_count = link->rest_count = 0;
@@ -315,8 +310,6 @@ static void send_more(struct cluster_link *link)
     if (link->is_crowded != link->told_crowded) tell_crowded(link);
     if (link->out.failed) link_fail(link, CAUSE_NETWORK);
     if (link->has_failed || (!buffer_len(&link->out) && !link->sending_count && !link->queues.bytes)) return;
-    link->sending_parcel_bytes += link->out_parcel_bytes;
-    link->out_parcel_bytes = 0;
     const int count = needs_pieces(link) ? take_pieces(link, slices) : take_whole(link, slices);
     if (!count) return;
     link->is_sending = true;

@@ -31,7 +31,8 @@ static bool link_may_name(const struct cluster_link *link, const struct replog *
 {
     for (unsigned i = 0; i < link->follow_count; i++)
         if (link->follows[i].log == log) return true;
-    return link->log == log || buffer_len(&link->out) || link->queues.channels[CHANNEL_STREAM].bytes;
+    return link->log == log || buffer_len(&link->out) || link->queues.channels[CHANNEL_STREAM].bytes ||
+           (link->route && link->route->waiting.first);
 }
 
 static bool is_named(const struct cluster_thread *t, const struct replog *log)

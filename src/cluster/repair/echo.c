@@ -12,9 +12,20 @@
 
 static void send_echo(struct cluster_link *link, bool is_answer)
 {
-    const size_t begun = link_message_begin(&link->out, LINK_ECHO);
-    write_byte(&link->out, is_answer);
-    link_message_end(&link->out, begun);
+    link->echoes[is_answer] = (struct link_echo){true, link->sent_parcels + link->route->waiting.count};
+}
+
+static void fill(struct cluster_link *link)
+{
+    for (unsigned is_answer = 0; is_answer < ARRAY_LEN(link->echoes); is_answer++) {
+        struct link_echo *echo = &link->echoes[is_answer];
+        if (!echo->is_due || (link->route->waiting.first && link->sent_parcels < echo->after_parcels))
+            continue;
+        const size_t begun = link_message_begin(&link->out, LINK_ECHO);
+        write_byte(&link->out, is_answer);
+        link_message_end(&link->out, begun);
+        echo->is_due = false;
+    }
 }
 
 static void count_echo(struct cluster_link *link)
@@ -62,4 +73,5 @@ static void tick(struct cluster_thread *t)
         if (link->state == LINK_OPEN) tick_link(link);
 }
 
-const struct cluster_protocol echo_protocol = {.messages = {{LINK_ECHO, .read = take_echo}}, .tick = tick};
+const struct cluster_protocol echo_protocol = {
+    .messages = {{LINK_ECHO, .read = take_echo}}, .tick = tick, .fill = fill};

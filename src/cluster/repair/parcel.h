@@ -10,6 +10,11 @@
 #define PARCEL_ECHO_GAP_US     5000000 /* from the return of an echo to the next (echo.c) */
 #define PARCEL_SILENT_ECHOES   5       /* without a parcel; then an exchange is given up */
 
+struct parcel_queue {
+    struct letter *first, *last;
+    size_t count, bytes;
+};
+
 /* The way of parcels to one process, over one link after another (route.c). */
 struct parcel_route {
     _Atomic uint32_t references;
@@ -22,11 +27,11 @@ struct parcel_route {
     uint64_t origin;
     uint64_t link; /* 0: it waits for one, until `waits_until_us` */
     int64_t waits_until_us;
-    uint64_t token;               /* names it at both ends; 0: it ends with its link */
-    bool is_flowing;              /* otherwise all of `kept` counts as unsent */
-    uint64_t received, forgotten; /* parcels; the second are those sent before `kept` */
-    struct letter *kept, *kept_last;
-    size_t kept_bytes, unacked_bytes;
+    uint64_t token;                    /* names it at both ends; 0: it ends with its link */
+    bool is_flowing;                   /* both ends know where it goes on */
+    uint64_t received, forgotten;      /* parcels; the second are those sent before `kept` */
+    struct parcel_queue waiting, kept; /* for the link; sent, and not acknowledged */
+    size_t unacked_bytes;
     uint16_t aliases[ORIGINS_MAX]; /* the peer's to ours. Each is written once, before a parcel counts it */
 };
 

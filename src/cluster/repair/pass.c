@@ -216,7 +216,7 @@ static void take_parcels(struct cluster_thread *t)
         struct parcel *parcel = OWNER_OF(letter, struct parcel, letter);
         next = letter->next;
         if (parcel->kind <= PARCEL_ABORT) {
-            route_send(t, parcel);
+            route_send(parcel);
             continue;
         }
         end_exchange(t, parcel);
@@ -235,7 +235,9 @@ static bool start_exchange(struct cluster_thread *t, unsigned p)
     if (!parcel) return false;
     parcel->yields_to_clients = link_is_long(pass->link);
     parcel->yields_to_frames = parcel->yields_to_clients && !bitmap_has(&pass->wanted, p);
-    if (!pass->is_anti_entropy) withheld_note_exchange(t, p);
+    struct bitmap256 partition = {0};
+    bitmap_add(&partition, p);
+    if (!pass->is_anti_entropy && !causal_stages(t)) withheld_note_repair(t, partition);
     pass->has_begun = true;
     bitmap_add(&pass->tried, p);
     bitmap_add(&pass->running, p);

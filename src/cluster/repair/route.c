@@ -7,7 +7,8 @@
  *     LINK_PARCELS_RESUME     token u64 | received: the first word on a link
  *     LINK_PARCELS_RECEIVED   received
  *
- * What is kept is what the link has under way, and what waits for it up to PARCEL_CONGESTED_BYTES.
+ * Parcels wait in the route, up to PARCEL_CONGESTED_BYTES, until the link can send them. So the replies for an
+ * exchange that its receiver cancels need not cross the line.
  *
  * Tests: test/blackbox/cluster/slow_transfers_test.py, the simulator. */
 #include "cluster/internal.h"
@@ -23,15 +24,74 @@ struct routes {
 
 /* ---- parcels ---- */
 
-static void send_parcel(struct cluster_link *link, const struct parcel *parcel)
+static struct parcel *parcel_of(struct letter *letter)
 {
-    size_t begun = peer_message_begin(link, LINK_PARCEL);
-    write_byte(&link->out, parcel->kind | (parcel->is_optional ? KIND_IS_OPTIONAL : 0));
-    write_byte(&link->out, parcel->partition);
-    write_varint(&link->out, parcel->exchange);
-    buffer_append(&link->out, parcel->bytes, parcel->len);
-    link_message_end(&link->out, begun);
-    link->out_parcel_bytes += (int64_t)parcel->len;
+    return OWNER_OF(letter, struct parcel, letter);
+}
+
+static void push(struct parcel_queue *queue, struct parcel *parcel)
+{
+    parcel->letter.next = NULL;
+    *(queue->first ? &queue->last->next : &queue->first) = &parcel->letter;
+    queue->last = &parcel->letter;
+    queue->bytes += parcel->len;
+    queue->count++;
+}
+
+static struct parcel *pop(struct parcel_queue *queue)
+{
+    struct parcel *parcel = parcel_of(queue->first);
+    queue->first = parcel->letter.next;
+    queue->bytes -= parcel->len;
+    queue->count--;
+    return parcel;
+}
+
+static struct parcel *end_wait(struct parcel_route *route)
+{
+    struct parcel *parcel = pop(&route->waiting);
+    atomic_fetch_sub(&route->unsent_bytes, (int64_t)parcel->len);
+    return parcel;
+}
+
+void route_send(struct parcel *parcel)
+{
+    if (atomic_load(&parcel->route->is_closed))
+        parcel_free(parcel);
+    else
+        push(&parcel->route->waiting, parcel);
+}
+
+static void drop_replies(struct parcel_route *route, uint64_t exchange)
+{
+    for (size_t left = route->waiting.count; left; left--) {
+        const struct parcel *first = parcel_of(route->waiting.first);
+        if (first->kind == PARCEL_REPLY && first->exchange == exchange)
+            parcel_free(end_wait(route));
+        else
+            push(&route->waiting, pop(&route->waiting));
+    }
+}
+
+static void send_parcels(struct cluster_link *link)
+{
+    struct parcel_route *route = link->route;
+    if (!route->waiting.first || !route->is_flowing || !link_has_room(link, CHANNEL_STREAM)) return;
+    const size_t enough = buffer_len(&link->out) + link_batch_bytes(&link->queues);
+    while (route->waiting.first && buffer_len(&link->out) < enough) {
+        struct parcel *parcel = end_wait(route);
+        const size_t begun = peer_message_begin(link, LINK_PARCEL);
+        write_byte(&link->out, parcel->kind | (parcel->is_optional ? KIND_IS_OPTIONAL : 0));
+        write_byte(&link->out, parcel->partition);
+        write_varint(&link->out, parcel->exchange);
+        buffer_append(&link->out, parcel->bytes, parcel->len);
+        link_message_end(&link->out, begun);
+        link->sent_parcels++;
+        if (route->token)
+            push(&route->kept, parcel);
+        else
+            parcel_free(parcel);
+    }
 }
 
 static void receive_parcel(struct cluster_link *link, struct reader *reader)
@@ -52,43 +112,16 @@ static void receive_parcel(struct cluster_link *link, struct reader *reader)
     parcel->is_optional = first & KIND_IS_OPTIONAL;
     link->route->received++;
     link->route->unacked_bytes += sizeof *parcel + bytes.len;
+    if (kind == PARCEL_CANCEL) drop_replies(link->route, exchange);
     repair_pass_deliver(link->thread, parcel);
-}
-
-static struct parcel *parcel_of(struct letter *letter)
-{
-    return OWNER_OF(letter, struct parcel, letter);
-}
-
-static void forget_oldest(struct parcel_route *route)
-{
-    struct parcel *parcel = parcel_of(route->kept);
-    route->kept = parcel->letter.next;
-    route->kept_bytes -= parcel->len;
-    route->forgotten++;
-    if (!route->is_flowing) atomic_fetch_sub(&route->unsent_bytes, (int64_t)parcel->len);
-    parcel_free(parcel);
-}
-
-void route_send(struct cluster_thread *t, struct parcel *parcel)
-{
-    struct parcel_route *route = parcel->route;
-    if (route->is_flowing) send_parcel(link_find(t, route->link), parcel);
-    if (!route->token) {
-        parcel_free(parcel);
-        return;
-    }
-    parcel->letter.next = NULL;
-    *(route->kept ? &route->kept_last->next : &route->kept) = &parcel->letter;
-    route->kept_last = &parcel->letter;
-    route->kept_bytes += parcel->len;
 }
 
 static void take_acknowledgement(struct cluster_link *link, struct reader *reader)
 {
     struct parcel_route *route = link->route;
     const uint64_t received = read_varint(reader);
-    while (route->kept && route->forgotten < received) forget_oldest(route);
+    for (; route->kept.first && route->forgotten < received; route->forgotten++)
+        parcel_free(pop(&route->kept));
     reader_require(reader, route->forgotten == received);
 }
 
@@ -100,6 +133,12 @@ static void acknowledge(struct cluster_link *link)
     write_varint(&link->out, route->received);
     link_message_end(&link->out, begun);
     route->unacked_bytes = 0;
+}
+
+static void fill(struct cluster_link *link)
+{
+    acknowledge(link);
+    send_parcels(link);
 }
 
 /* ---- routes ---- */
@@ -123,7 +162,8 @@ static void close_route(struct routes *own, struct parcel_route *route)
     *at = route->next;
     route->token = route->link = 0;
     route->is_flowing = false;
-    while (route->kept) forget_oldest(route);
+    while (route->kept.first) parcel_free(pop(&route->kept));
+    while (route->waiting.first) parcel_free(end_wait(route));
     atomic_store(&route->is_closed, true);
     parcel_route_release(route);
 }
@@ -152,9 +192,6 @@ void route_detach(struct cluster_link *link)
         end_route(t, route);
         return;
     }
-    if (route->is_flowing)
-        atomic_fetch_add(&route->unsent_bytes,
-                         (int64_t)route->kept_bytes - link->out_parcel_bytes - link->sending_parcel_bytes);
     route->is_flowing = false;
     route->link = 0;
     route->waits_until_us = t->now_us + TRANSFER_PAUSE_US;
@@ -197,10 +234,11 @@ static void take_position(struct cluster_link *link, struct reader *reader)
     take_acknowledgement(link, reader);
     if (reader->failed) return;
     route->is_flowing = true;
-    for (struct letter *letter = route->kept; letter; letter = letter->next) {
-        MARK("repair.parcel_sent_again");
-        send_parcel(link, parcel_of(letter));
-    }
+    if (route->kept.first) MARK("repair.parcel_sent_again");
+    atomic_fetch_add(&route->unsent_bytes, (int64_t)route->kept.bytes);
+    while (route->waiting.first) push(&route->kept, pop(&route->waiting));
+    route->waiting = route->kept;
+    route->kept = (struct parcel_queue){0};
 }
 
 static void tick(struct cluster_thread *t)
@@ -217,7 +255,7 @@ size_t routes_kept_bytes(const struct cluster_thread *t)
 {
     size_t bytes = 0;
     for (const struct parcel_route *route = t->routes->first; route; route = route->next)
-        bytes += route->kept_bytes;
+        bytes += route->kept.bytes + route->waiting.bytes;
     return bytes;
 }
 
@@ -234,4 +272,4 @@ const struct cluster_protocol route_protocol = {
     .destroy = destroy,
     .tick = tick,
     .link_opened = tell_position,
-    .fill = acknowledge};
+    .fill = fill};

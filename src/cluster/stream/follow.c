@@ -3,11 +3,9 @@
 
 #include "base/span.h"
 
-#define FOLLOWS_MAX  256
-#define ACK_US       10000        /* between two acknowledgements that nobody waits for */
-#define COPY_MAX     2048         /* a shorter frame is copied into the output buffer, */
-#define COPIED_BYTES (128U << 10) /* ... up to so much at a time */
-#define FAR_BYTES    (128U << 10) /* of frames at a time to another site, whose gateway may change */
+#define FOLLOWS_MAX 256
+#define ACK_US      10000 /* between two acknowledgements that nobody waits for */
+#define COPY_MAX    2048  /* a shorter frame is copied into the output buffer */
 
 /* ---- sending ---- */
 
@@ -123,13 +121,14 @@ static void trace_frames(struct cluster_link *link, int count, size_t bytes)
     span_number(link->span, SLICE("weft.bytes"), (int64_t)bytes);
 }
 
-/* False: it has to wait for the next send. */
-static bool send_frame(struct cluster_link *link, struct frame *frame, struct bitmap256 left_out)
+/* Returns the bytes that it adds. 0: it has to wait for the next send. */
+static size_t send_frame(struct cluster_link *link, struct frame *frame, struct bitmap256 left_out)
 {
-    const bool may_copy = !link->sending_count && buffer_len(&link->out) < COPIED_BYTES;
+    const bool may_copy = !link->sending_count;
     if (frame->is_part || !bitmap_is_empty(&left_out)) {
+        const size_t len = buffer_len(&link->out);
         if (may_copy) frame_write_part(frame, left_out, &link->out);
-        return may_copy;
+        return link->out.failed ? 0 : buffer_len(&link->out) - len;
     }
     if (!frame->is_sealed) link_message_seal(frame->message, frame->len, LINK_FRAME);
     frame->is_sealed = true;
@@ -139,25 +138,27 @@ static bool send_frame(struct cluster_link *link, struct frame *frame, struct bi
         frame->references++;
         link->sending_frames[link->sending_count++] = frame;
     }
-    return true;
+    return frame->len;
 }
 
-static void send_frames(struct cluster_link *link, struct link_follow *follow)
+/* Adds their bytes to `*batch_bytes`. */
+static void send_frames(struct cluster_link *link, struct link_follow *follow, size_t *batch_bytes)
 {
     const struct replog *log = follow->log;
     size_t bytes = 0;
     int count = 0;
     if (follow->position >= log->received) return;
-    const bool is_far = link->thread->distances.far & node_id_bit(link->log->node);
     const struct bitmap256 left_out = bitmap_or(link->log->spread.ignored, withheld_partitions(link, follow));
     for (size_t i = replog_find(log, follow->position);
          i < log->count && link->sending_count < IO_SEND_SLICES_MAX - 1; i++, count++) {
         struct frame *frame = replog_at(log, i);
         if (frame->after > follow->position) break; /* its LINK_GAP would overtake the frames before it */
-        if ((is_far && link->sending_count && bytes >= FAR_BYTES) || !send_frame(link, frame, left_out))
-            break;
+        const size_t added =
+            *batch_bytes < link_batch_bytes(&link->queues) ? send_frame(link, frame, left_out) : 0;
+        if (!added) break;
         follow->position = frame->position;
         bytes += frame->len;
+        *batch_bytes += added;
     }
     if (log != link->thread->own || link->span) return;
     link->traced_position = follow->position;
@@ -172,9 +173,10 @@ static void fill(struct cluster_link *link)
     for (unsigned i = 0; i < link->follow_count; i++) tell_backlog(link, &link->follows[i]);
     for (unsigned i = 0; i < link->follow_count; i++) skip_gap(link, &link->follows[i]);
     for (unsigned i = 0; i < link->follow_count; i++) subscribers_send(link, &link->follows[i]);
+    size_t batch_bytes = 0;
     link->follow_turn++; /* so that a busy origin cannot crowd out the others */
     for (unsigned i = 0; i < link->follow_count; i++)
-        send_frames(link, &link->follows[(link->follow_turn + i) % link->follow_count]);
+        send_frames(link, &link->follows[(link->follow_turn + i) % link->follow_count], &batch_bytes);
     for (unsigned i = 0; i < link->follow_count; i++) send_report(link, &link->follows[i]);
 }
 

@@ -4,9 +4,10 @@
  *
  *     LINK_REPAIRING   a bitmap of the partitions whose exchanges have begun since the last such message
  *
- * A causal node gets whole frames, as they have to lead on from its staged repair.
+ * A causal node refreshes its exchanges until all are staged, so it names the partitions only then. It holds a
+ * frame that lacks changes until a report has passed it (causal/frames.c).
  *
- * Tests: sim/scenarios/mutants/overflow_crosses_once.txt. */
+ * Tests: sim/scenarios/mutants/overflow_crosses_once.txt, causal_overflow_crosses_once.txt. */
 #include "cluster/internal.h"
 
 #include "base/mutant.h"
@@ -14,7 +15,7 @@
 static bool is_concerned(const struct cluster_link *link)
 {
     const struct cluster_thread *t = link->thread;
-    return link->state == LINK_OPEN && link->protocol >= PROTOCOL_0_5 && !t->shared->is_causal &&
+    return link->state == LINK_OPEN && link->protocol >= PROTOCOL_0_5 &&
            t->distances.far & node_id_bit(link->log->node);
 }
 
@@ -37,10 +38,10 @@ struct bitmap256 withheld_partitions(const struct cluster_link *link, struct lin
     return follow->withheld;
 }
 
-void withheld_note_exchange(struct cluster_thread *t, unsigned partition)
+void withheld_note_repair(struct cluster_thread *t, struct bitmap256 partitions)
 {
     for (struct cluster_link *link = t->links; link; link = link->next)
-        if (is_concerned(link)) bitmap_add(&link->untold_repairs, partition);
+        if (is_concerned(link)) link->untold_repairs = bitmap_or(link->untold_repairs, partitions);
 }
 
 static void tell_repairs(struct cluster_link *link)
