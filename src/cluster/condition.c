@@ -258,6 +258,7 @@ static void fill(struct cluster_link *link)
         write_varint(&link->out, now.priority);
         write_byte(&link->out, now.size_bits);
         write_word(&link->out, now.gateway.declined);
+        write_word(&link->out, now.gateway.recalled);
         write_word(&link->out, now.gateway.repaired_round);
     }
     link_message_end(&link->out, begun);
@@ -289,6 +290,7 @@ static void take(struct cluster_link *link, struct reader *reader)
     const uint8_t size_bits = link->protocol >= PROTOCOL_0_5 ? read_byte(reader) : 0;
     struct gateway_notice gateway = {0};
     if (link->protocol >= PROTOCOL_0_5) gateway.declined = read_word(reader);
+    if (link->protocol >= PROTOCOL_0_5) gateway.recalled = read_word(reader);
     if (link->protocol >= PROTOCOL_0_5) gateway.repaired_round = read_word(reader);
     reader_require(reader, condition < CONDITION_COUNT && priority <= UINT32_MAX && size_bits < 64);
     if (reader->failed) return;

@@ -3,8 +3,8 @@
 
 #include "base/mutant.h"
 
-#define SLOW_US     8000000   /* behind, after which a gateway gives up */
-#define RETRY_US    300000000 /* until it is the gateway again, once it is not behind */
+#define SLOW_US     8000000  /* behind, after which a gateway gives up */
+#define RECALL_US   30000000 /* ... and after which the last one recalls those that have resigned */
 #define LARGE_BYTES (1U << 20)
 
 bool gateway_expects_link(const struct cluster_link *link, const struct replog *log)
@@ -136,10 +136,10 @@ static bool is_in_transfer(const struct cluster_thread *t)
     return t->repair.route != NULL;
 }
 
-static bool is_slow_gateway(const struct cluster_link *link)
+static bool is_slow_gateway(const struct cluster_link *link, int64_t trial_us)
 {
     const struct cluster_thread *t = link->thread;
-    return t->now_us >= t->gateways.since_us[link->log->node] + SLOW_US &&
+    return t->now_us >= t->gateways.since_us[link->log->node] + trial_us &&
            (is_far_behind(link) || starves_neighbours(t, link->log)) && !is_in_transfer(t);
 }
 
@@ -149,21 +149,19 @@ static void update_resigned(struct cluster_thread *t)
     uint64_t offered = 0;
     for (const struct cluster_link *link = t->links; link; link = link->next)
         if (can_feed(link) && t->status->state == MEMBERSHIP_SERVING)
-            offered |= find_offered(link) & link->peer_linked;
+            offered |= find_offered(link) & link->peer_linked & ~link->peer_condition.gateway.recalled;
     own->resigned &= offered & t->status->linked;
+    own->notice.recalled = 0;
     for (const struct cluster_link *link = t->links; link; link = link->next) {
         if (link->state != LINK_OPEN || !(t->distances.far & node_id_bit(link->log->node))) continue;
         const unsigned node = link->log->node;
         const uint64_t bit = node_id_bit(node);
-        if (own->resigned & bit) {
-            if (t->now_us < own->since_us[node] + RETRY_US || is_far_behind(link)) continue;
-            own->resigned &= ~bit;
+        if (own->resigned & bit || membership_route(t->membership, link->log->origin) != link->id) {
             own->since_us[node] = t->now_us;
-        } else if (membership_route(t->membership, link->log->origin) != link->id) {
-            own->since_us[node] = t->now_us;
-        } else if (offered & bit && is_slow_gateway(link)) {
+        } else if (!(offered & bit)) {
+            if (is_slow_gateway(link, RECALL_US)) own->notice.recalled |= bit;
+        } else if (is_slow_gateway(link, SLOW_US)) {
             own->resigned |= bit;
-            own->since_us[node] = t->now_us;
             cluster_notify(t, node, CONFIG_LOG_NOTICE,
                            "The writes of node %u pass through this node too slowly, so another one becomes "
                            "the site's gateway for them",

@@ -9,8 +9,8 @@
  * failed. So after a split nobody has to guess whether the gateway is still dialling.
  *
  * A gateway that stays far behind a member, or whose neighbours all stay far behind it, *resigns*. It
- * declines that member, and follows it through the next gateway. The last one stays, as the whole line must
- * be slow then. A node that has resigned tries again after some minutes.
+ * declines that member, and follows it through the next gateway, for as long as that one keeps up. If the last
+ * one is slow too, the whole line probably is. So it tries for longer before it *recalls* the others.
  *
  * A repair from afar that has begun goes on, whoever the gateway is by then; of two, that of the higher ID.
  * The neighbours begin none until they have all that it has brought.
@@ -26,6 +26,7 @@
 /* What a node tells its neighbours (condition.h). Sets of nodes have a bit for each node ID. */
 struct gateway_notice {
     uint64_t declined;
+    uint64_t recalled; /* for these, nodes that have resigned are to try again */
     /* Its reports from this round on have all that it has repaired from afar. GATEWAY_REPAIRS: it is at
      * it. */
     uint64_t repaired_round;
@@ -36,7 +37,7 @@ struct gateways {
     uint64_t barred;                /* far nodes from which this one must not repair now */
     uint8_t relays[ORIGIN_NODES];   /* the node through which this one should follow it; 0: none */
     uint64_t resigned;              /* far nodes */
-    int64_t since_us[ORIGIN_NODES]; /* it has resigned, or last followed that node through another */
+    int64_t since_us[ORIGIN_NODES]; /* it last followed that node through another */
 };
 
 struct cluster_link;

@@ -92,31 +92,33 @@ def a_write_crosses_the_line_once_whichever_node_is_lost(t):
         cluster.wait_equal()
 
 
-def check_slow_gateway(t, *slow_ways):
-    """Node 1 writes four times as fast as the slow ways carry."""
+def check_slow_gateway(t, *phases):
+    """In each phase, node 1 writes four times as fast as one way carries, and the named node has to keep up."""
     with Cluster(t, 3, QUICK, each=named('--cluster-site', 'abb')) as cluster:
         cluster.wait_stable()
-        cluster.network.rates = {way: 50000 for way in slow_ways}
         rounds = itertools.count()
+        for slow_way, node in phases:
+            cluster.network.rates = {slow_way: 50000}
+            enough = local_keys(cluster, 1) + 2000
 
-        def write_and_compare():
-            before = local_keys(cluster, 1)
-            write_noise(cluster, 1, '%d:' % next(rounds), 200)
-            time.sleep(1)
-            return before > 2000 and local_keys(cluster, 2) >= before
-        wait_until(write_and_compare, 120, 'node 2 keeps up again')
+            def write_and_compare():
+                before = local_keys(cluster, 1)
+                write_noise(cluster, 1, '%d:' % next(rounds), 200)
+                time.sleep(1)
+                return before > enough and local_keys(cluster, node) >= before
+            wait_until(write_and_compare, 120, 'node %d keeps up again' % node)
         cluster.network.rates = {}
         cluster.wait_equal()
 
 
 @suite.test
-def a_gateway_with_a_slow_far_link_is_replaced(t):
-    check_slow_gateway(t, (1, 3))
+def a_gateway_with_a_slow_far_link_is_replaced_until_its_successor_is_slow(t):
+    check_slow_gateway(t, ((1, 3), 2), ((1, 2), 3))
 
 
 @suite.test
 def a_gateway_with_a_slow_near_link_is_replaced(t):
-    check_slow_gateway(t, (3, 2))
+    check_slow_gateway(t, ((3, 2), 2))
 
 
 @suite.test
@@ -158,13 +160,13 @@ def the_nodes_of_a_new_site_copy_over_the_line_once(t):
     for args in (), ('--consistency', 'causal'), ('--cluster-replication-factor', 3):
         with Cluster(t, 4, [*QUICK, *args], first=1, each=named('--cluster-site', 'abbb')) as cluster:
             far = 2, 3, 4
-            write_noise(cluster, 1, 'key', 8000)   # a node that began before it met the gateway wastes 1 MB
-            cluster.network.rates = {(1, node): 2500000 for node in far}
+            write_noise(cluster, 1, 'key', 3000)
+            cluster.network.rates = {(1, node): 1000000 for node in far}
             for node in far:
                 cluster.add(node, start=False).launch()
             wait_until(lambda: all(b'Serving as node' in cluster.nodes[node].log() and
-                                   local_keys(cluster, node) == 8000 for node in far), 60, 'all have a copy')
-            true(crossed(cluster, (1,), far) < 12000000, (args, crossed(cluster, (1,), far)))
+                                   local_keys(cluster, node) == 3000 for node in far), 60, 'all have a copy')
+            true(crossed(cluster, (1,), far) < 4500000, (args, crossed(cluster, (1,), far)))
 
 
 @suite.test
