@@ -479,12 +479,15 @@ struct sim_scratch {
     struct sim_node *node;
     struct sim_content *content;
     uint64_t read_end;
+    unsigned cached_reads;
 };
 
 static bool scratch_append(struct io_scratch *base, const void *bytes, size_t len)
 {
     const struct sim_scratch *file = (struct sim_scratch *)base;
-    return write_at(file->node, file->content, bytes, len, file->content->now.len) >= 0;
+    const int64_t result = write_at(file->node, file->content, bytes, len, file->content->now.len);
+    if (result < 0) base->error = (int)result;
+    return result >= 0;
 }
 
 /* Only the first read of a byte meets faults: a node aborts if a file fails after it has been verified. */
@@ -500,6 +503,17 @@ static bool scratch_read(struct io_scratch *base, uint64_t offset, void *bytes, 
     return true;
 }
 
+static bool scratch_read_cached(struct io_scratch *base, uint64_t offset, void *bytes, size_t len)
+{
+    return ++((struct sim_scratch *)base)->cached_reads % 3 && scratch_read(base, offset, bytes, len);
+}
+
+/* Its owner sees the result only when it next asks. */
+static void scratch_begin(struct io_scratch_job *job)
+{
+    job->run(job);
+}
+
 static void scratch_close(struct io_scratch *base)
 {
     sim_content_release(((struct sim_scratch *)base)->content);
@@ -512,12 +526,16 @@ struct io_scratch *sim_scratch_open(struct io *io, const char *directory)
     char path[NAME_MAX_BYTES];
     int error;
     if (sim_of(io)->dead || sim_fault_hit(node, IO_SIM_DISK_OPEN_ERROR)) return NULL;
+    sim_dir_make(io, directory);
     CHECK(snprintf(path, sizeof path, "%s/scratch", directory) < (int)sizeof path);
     struct sim_entry *entry = open_or_create(node, path, &error);
     if (error < 0) return NULL;
     struct sim_scratch *file = malloc(sizeof *file);
     CHECK(file != NULL);
-    *file = (struct sim_scratch){{scratch_append, scratch_read, scratch_close}, node, entry->content, 0};
+    *file = (struct sim_scratch){
+        .base = {scratch_append, scratch_read, scratch_close, scratch_read_cached, scratch_begin, 0},
+        .node = node,
+        .content = entry->content};
     file->content->references++;
     sim_content_truncate(file->content);
     sim_disk_unlink(node, entry);

@@ -291,8 +291,9 @@ struct cluster {
     struct cluster_member nodes[ORIGIN_NODES];
     _Atomic uint64_t backlog_bytes, side_bytes, side_records;
     _Atomic int64_t staged_bytes,
-        parcel_bytes;           /* of repairs: waiting for their join; in partitions' inboxes */
-    _Atomic int64_t horizon_ms; /* every member has confirmed this node's data of then */
+        parcel_bytes;                /* of repairs: waiting for their join; in partitions' inboxes */
+    _Atomic int64_t unwritten_bytes; /* of `staged_bytes`: waiting for the disk */
+    _Atomic int64_t horizon_ms;      /* every member has confirmed this node's data of then */
     _Atomic unsigned horizon_holder;
     _Atomic unsigned partitions_lacking; /* in the repair under way */
     _Atomic uint64_t merged_changes, refused_changes, dropped_batches;

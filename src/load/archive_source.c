@@ -67,10 +67,10 @@ static enum loader_pace stage(struct loader *loader)
     case ARCHIVE_JOB_ENDED: break;
     }
     if (job->error[0]) return loader_fail(loader, "cannot stage the archive: %s", job->error);
-    loader->file.scratch = job->rdb;
+    const bool has_memory = spill_adopt(&loader->file.spill, job->rdb, job->rdb_bytes);
     loader->file.bytes = loader->file.total_bytes = job->rdb_bytes;
     job->rdb = NULL;
-    return LOADER_DONE;
+    return has_memory ? LOADER_DONE : loader_fail(loader, "out of memory");
 }
 
 static void describe(const struct loader *loader, struct loader_status *status)

@@ -1,12 +1,14 @@
 /* The staged file. It has no name, so nothing is left of it however the process ends. See loader.h. */
 #include "load/loader.h"
 
+#include <errno.h>
 #include <stdlib.h>
 
 #include "store/rdb/rdb_file.h"
 
 #define WINDOW_BYTES (32U << 10) /* between two looks at the clock */
 #define CHECK_BYTES  (1U << 20)  /* ... and at the free space */
+#define PIECE_BYTES  (128U << 10)
 
 const char *loader_directory(const struct loader *loader)
 {
@@ -24,34 +26,53 @@ bool loader_file_append(struct loader *loader, struct slice bytes)
         loader_fail(loader, "%s", why);
         return false;
     }
-    if (!file->scratch) file->scratch = io_scratch_open(shard_io(loader->shard), loader_directory(loader));
-    if (!file->scratch || !file->scratch->append(file->scratch, bytes.ptr, bytes.len)) {
-        loader_fail(loader,
-                    "cannot stage the file in the data directory (`dir`), which may be full or read-only");
+    const bool has_memory = spill_append(&file->spill, bytes.ptr, bytes.len);
+    if (has_memory) loader_file_is_behind(loader);
+    if (!has_memory || file->spill.error) {
+        loader_fail(loader, "cannot stage the file in the data directory (`dir`): %s",
+                    strerror(has_memory ? -file->spill.error : ENOMEM));
         return false;
     }
     file->bytes = end;
     return true;
 }
 
-bool loader_file_peek(struct loader *loader, struct slice *window)
+bool loader_file_is_behind(struct loader *loader)
+{
+    spill_write_behind(&loader->file.spill, shard_io(loader->shard), loader_directory(loader));
+    return spill_is_behind(&loader->file.spill);
+}
+
+/* Keeps the unused bytes of the piece, and adds further ones. */
+static enum loader_pace refill(struct loader *loader)
 {
     struct loader_file *file = &loader->file;
-    const uint64_t unread = file->bytes - file->offset;
-    size_t left = file->end - file->at;
-    if (left <= RDB_FILE_UNUSED_MAX && left < unread) {
-        left = unread < LOAD_PIECE ? (size_t)unread : LOAD_PIECE;
-        if (!file->piece) file->piece = malloc(LOAD_PIECE);
-        if (!file->piece || !file->scratch->read(file->scratch, file->offset, file->piece, left)) {
-            loader_fail(loader, file->piece ? "cannot read the staged file" : "out of memory");
-            return false;
-        }
-        file->at = 0;
-        file->end = left;
+    const size_t left = file->end - file->at;
+    struct slice bytes;
+    loader_file_is_behind(loader); /* the end of the file leaves the memory too */
+    if (!file->piece) file->piece = malloc(PIECE_BYTES);
+    if (!file->piece) return loader_fail(loader, "out of memory");
+    const enum spill_result result = spill_peek(&file->spill, file->offset + left, &bytes);
+    if (result == SPILL_WAITS) return LOADER_POLLS;
+    if (result != SPILL_READY) return loader_fail(loader, "cannot read the staged file");
+    if (bytes.len > PIECE_BYTES - left) bytes.len = PIECE_BYTES - left;
+    memmove(file->piece, file->piece + file->at, left);
+    memcpy(file->piece + left, bytes.ptr, bytes.len);
+    file->at = 0;
+    file->end = left + bytes.len;
+    return LOADER_WORKS;
+}
+
+enum loader_pace loader_file_peek(struct loader *loader, struct slice *window)
+{
+    struct loader_file *file = &loader->file;
+    size_t left;
+    while ((left = file->end - file->at) <= RDB_FILE_UNUSED_MAX && left < file->bytes - file->offset) {
+        const enum loader_pace pace = refill(loader);
+        if (pace != LOADER_WORKS) return pace;
     }
-    *window = (struct slice){left ? (const char *)file->piece + file->at : "",
-                             left < WINDOW_BYTES ? left : WINDOW_BYTES};
-    return true;
+    *window = (struct slice){left ? file->piece + file->at : "", left < WINDOW_BYTES ? left : WINDOW_BYTES};
+    return LOADER_WORKS;
 }
 
 void loader_file_skip(struct loader *loader, size_t len)
@@ -67,7 +88,8 @@ enum loader_pace loader_file_feed(struct loader *loader)
     struct slice window;
     char why[LOAD_WHY_MAX];
     size_t taken;
-    if (!loader_file_peek(loader, &window)) return LOADER_FAILS;
+    const enum loader_pace pace = loader_file_peek(loader, &window);
+    if (pace != LOADER_WORKS) return pace;
     const bool is_last = file->offset + window.len == file->bytes;
     if (!load_snapshot_take(loader->reader, window.ptr, window.len, is_last, &taken, why))
         return loader_fail(loader, "cannot load the RDB file: %s", why);
@@ -78,7 +100,7 @@ enum loader_pace loader_file_feed(struct loader *loader)
 void loader_file_close(struct loader *loader)
 {
     struct loader_file *file = &loader->file;
-    if (file->scratch) file->scratch->close(file->scratch);
+    spill_free(&file->spill);
     free(file->piece);
     *file = (struct loader_file){.bytes = file->bytes, .total_bytes = file->total_bytes};
 }

@@ -11,7 +11,7 @@
 #ifndef WEFT_LOAD_LOADER_H
 #define WEFT_LOAD_LOADER_H
 
-#include "io/scratch.h"
+#include "io/spill.h"
 #include "load/machine.h"
 #include "persist/shard/load.h"
 #include "shard/load_state.h"
@@ -106,10 +106,10 @@ struct loader {
     struct loader_source *source, *ending_sources;
     const struct loader_target *target;
     struct loader_file {
-        struct io_scratch *scratch;  /* a source may put its own here, which then needs no `append` */
+        struct spill spill;
         uint64_t bytes, total_bytes; /* the latter is 0 while it is unknown */
         uint64_t offset;             /* of the next byte to read; 0 when a step begins */
-        uint8_t *piece;
+        char *piece;
         size_t at, end; /* in the piece */
     } file;
     struct load_snapshot *reader; /* freed when a step ends, like the next */
@@ -166,9 +166,11 @@ void loader_describe(const struct loader *loader, struct loader_status *status);
 
 const char *loader_directory(const struct loader *loader);
 bool loader_file_append(struct loader *loader, struct slice bytes);
-bool loader_file_peek(struct loader *loader, struct slice *window); /* the next bytes; none at the end */
-void loader_file_skip(struct loader *loader, size_t len);           /* ... of which so many are used */
-enum loader_pace loader_file_feed(struct loader *loader);           /* gives loader->reader one window */
+bool loader_file_is_behind(struct loader *loader); /* then a source waits with further bytes, and polls */
+/* LOADER_WORKS: `window` has the next bytes, or none at the end. */
+enum loader_pace loader_file_peek(struct loader *loader, struct slice *window);
+void loader_file_skip(struct loader *loader, size_t len); /* ... of which so many are used */
+enum loader_pace loader_file_feed(struct loader *loader); /* gives loader->reader one window */
 void loader_file_close(struct loader *loader);
 
 /* ---- upload.c ---- */

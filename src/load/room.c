@@ -27,7 +27,7 @@ const char *loader_check_disk(struct loader *loader, uint64_t file_bytes)
 {
     const int64_t free_bytes = io_disk_free(shard_io(loader->shard), loader_directory(loader));
     if (free_bytes < 0) return NULL;
-    const uint64_t room = (uint64_t)free_bytes + (loader->file.scratch ? loader->file.bytes : 0);
+    const uint64_t room = (uint64_t)free_bytes + loader->file.spill.file_bytes;
     uint64_t spare = file_bytes < ARCHIVE_JOB_SPARE_BYTES ? file_bytes : ARCHIVE_JOB_SPARE_BYTES;
     if (!persist_is_on(shard_config(loader->shard))) spare = 0;
     if (file_bytes + spare <= room) return NULL;

@@ -4,6 +4,8 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#define DISK_POLL_US 200
+
 static enum loader_pace stage(struct loader *loader)
 {
     loader->waits_for = "LOAD DATA";
@@ -40,6 +42,8 @@ const char *loader_upload(struct loader *loader, uint64_t id, uint64_t offset, s
     if (offset != file->bytes) return loader_format(loader, "the next offset is %" PRIu64, file->bytes);
     if (bytes.len > file->total_bytes - offset)
         return "the data exceeds the size that LOAD STAGE has announced";
+    /* The command cannot wait by itself, and its client sends the next piece only after the reply. */
+    while (loader_file_is_behind(loader)) io_stall(shard_io(loader->shard), DISK_POLL_US);
     if (!loader_file_append(loader, bytes)) {
         CHECK(loader_take(loader, LOADER_ON_FAILURE));
         return loader->error;

@@ -45,6 +45,15 @@ def names_of(folder):
     return ''.join('%s %d %s\n' % ('d' if e.is_dir() else 'f', e.inode(), e.name) for e in os.scandir(folder))
 
 
+def scratch_files(server):
+    """The temporary files that it has open. They have no name."""
+    folder, names = '/proc/%d/fd/' % server.pid, []
+    for fd in os.listdir(folder):
+        with contextlib.suppress(FileNotFoundError):
+            names.append(os.readlink(folder + fd))
+    return [name for name in names if '/scratch-' in name]
+
+
 class Disk:
     def __init__(self, way):
         self.uses_fuse = way == 'fuse'

@@ -4,6 +4,7 @@
 
 #include "cluster/internal.h"
 #include "persist/wal/folder.h"
+#include "io/spill.h"
 
 /* LINK_HOME: kind u8 | request | the rest. A follower numbers its requests, and ignores old answers. */
 enum home_message {
@@ -84,7 +85,13 @@ struct home_stage {
     struct home_letters letters;
     struct buffer records; /* for the next of them */
     uint64_t memory_bytes; /* of the letters */
-    uint64_t files;        /* that this process has written */
+};
+
+/* Of the stage, and of earlier copies that are still in the outbox. */
+struct home_spilled {
+    struct spill spill;
+    size_t parts;
+    struct buffer loaded; /* so far, of the outbox's first letter */
 };
 
 enum source_state {
@@ -193,6 +200,7 @@ struct home_thread {
     uint64_t copies;
     struct home_source source;
     struct home_stage stage;
+    struct home_spilled spilled;
     int64_t asks_after_us; /* it had no room for a copy */
     struct home_disk disk;
     struct home_health health;
@@ -252,9 +260,10 @@ bool stage_add(struct cluster_thread *t, struct slice records);
 /* Posts `begin`, all parts and `end`, and takes these two references in any case. False: no room. */
 bool stage_post(struct cluster_thread *t, struct home_letter *begin, struct home_letter *end);
 void stage_drop(struct cluster_thread *t);
-void stage_drop_letters(struct cluster_thread *t, struct home_letters *letters); /* with their files */
-/* Replaces a HOME_COPY_FILE by its part. It stays if the file cannot be read. */
-struct home_letter *stage_load(struct cluster_thread *t, struct home_letter *file);
+void stage_drop_letters(struct cluster_thread *t, struct home_letters *letters);
+void stage_step(struct cluster_thread *t);
+/* Reads the part for a HOME_COPY_FILE, or NULL if it cannot. False: it waits for the disk; call it again. */
+bool stage_load(struct cluster_thread *t, const struct home_letter *file, struct home_letter **part);
 void stage_remove_files(struct cluster_thread *t); /* of earlier starts */
 
 /* ---- undo.c ---- */

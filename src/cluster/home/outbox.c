@@ -1,4 +1,4 @@
-/* The cluster thread's letters to shard 0, in order. The parts of a copy that wait in files are read as shard
+/* The cluster thread's letters to shard 0, in order. The parts of a copy that wait in a file are read as shard
  * 0 makes room for them, and later letters wait behind them. See home.h. */
 #include "cluster/home/internal.h"
 
@@ -37,13 +37,18 @@ static bool shard_has_room(const struct cluster_thread *t)
 
 void outbox_step(struct cluster_thread *t)
 {
+    stage_step(t);
     while (t->home->outbox.first && shard_has_room(t)) {
+        const struct home_letter *first = home_letter_of(t->home->outbox.first);
+        struct home_letter *part = NULL;
+        if (first->letter.kind == HOME_COPY_FILE && !stage_load(t, first, &part)) return;
         struct home_letter *letter = home_letters_take(&t->home->outbox);
-        pass_on(t, letter->letter.kind == HOME_COPY_FILE ? stage_load(t, letter) : letter);
+        if (part) home_letter_release(letter);
+        pass_on(t, part ? part : letter);
     }
 }
 
 bool outbox_has_room(const struct cluster_thread *t)
 {
-    return !t->home->outbox.first && shard_has_room(t);
+    return !t->home->outbox.first && shard_has_room(t) && !spill_is_behind(&t->home->spilled.spill);
 }

@@ -1,36 +1,43 @@
 /* A follower collects a patch or copy here until it is complete (E4). The first MEMORY_BYTES stay in memory.
- * The rest goes into files in the data directory, or stays in memory too if they cannot be written and
- * `maxmemory` has room. The files are not synced, since a restart discards them. See home.h. */
+ * The rest goes into a scratch file, or stays in memory too if that cannot be written and `maxmemory` has
+ * room. A HOME_COPY_FILE stands for such a part: `bytes_before` is its offset, `copy` its length and `node` its
+ * checksum. The file goes with the last of these letters. See home.h. */
 #include "cluster/home/internal.h"
-
-#include <inttypes.h>
-#include <stdio.h>
 
 #include "base/crc.h"
 
-#define FILE_PREFIX  HOME_FILE "-copy-"
-#define PART_BYTES   (256U << 10) /* shard 0 applies a part in one go */
-#define MEMORY_BYTES (4U << 20)
+#define OLD_FILE_PREFIX HOME_FILE "-copy-" /* of 0.4.0 */
+#define PART_BYTES      (256U << 10)       /* shard 0 applies a part in one go */
+#define MEMORY_BYTES    (4U << 20)
 
-static bool path_of(const struct cluster_thread *t, uint64_t number, char path[LOG_PATH_MAX])
+void stage_step(struct cluster_thread *t)
 {
-    char name[40];
-    snprintf(name, sizeof name, FILE_PREFIX "%" PRIu64, number);
-    return disk_path(t, name, path);
+    struct spill *spill = &t->home->spilled.spill;
+    char directory[LOG_PATH_MAX];
+    if (!spill->memory_bytes || spill->error) return;
+    if (disk_path(t, NULL, directory))
+        spill_write_behind(spill, t->io, directory);
+    else
+        spill_collect(spill);
 }
 
-/* The letter has the file's checksum in `node`, and its path in its bytes, as `dir` may change. */
-static struct home_letter *write_file(struct cluster_thread *t, struct slice records, int *error)
+static struct home_letter *spill_part(struct cluster_thread *t, struct slice records)
 {
-    char path[LOG_PATH_MAX];
-    if (!path_of(t, ++t->home->stage.files, path)) return NULL;
-    *error = io_file_append(t->io, path, records.ptr, records.len);
-    struct home_letter *letter =
-        *error ? NULL : home_letter_create(HOME_COPY_FILE, (struct slice){path, strlen(path) + 1}, SLICE(""));
-    if (letter)
-        letter->node = crc32c(0, records.ptr, records.len);
-    else
-        io_file_remove(t->io, path);
+    struct home_spilled *spilled = &t->home->spilled;
+    const uint64_t memory_bytes = t->home->stage.memory_bytes + spilled->spill.memory_bytes + records.len;
+    if (spilled->spill.error && memory_bytes > (uint64_t)atomic_load(&t->shared->home.spare_bytes)) {
+        cluster_complain(t,
+                         "This node cannot take a copy of the home keys: maxmemory has no room for it beside "
+                         "the present ones, and `dir` cannot be written: %s",
+                         strerror(-spilled->spill.error));
+        return NULL;
+    }
+    struct home_letter *letter = home_letter_create(HOME_COPY_FILE, SLICE(""), SLICE(""));
+    if (!letter) return NULL;
+    letter->bytes_before = spilled->spill.bytes;
+    letter->copy = records.len;
+    letter->node = crc32c(0, records.ptr, records.len);
+    spilled->parts++;
     return letter;
 }
 
@@ -38,23 +45,24 @@ static bool end_part(struct cluster_thread *t)
 {
     struct home_stage *stage = &t->home->stage;
     const struct slice records = buffer_contents(&stage->records);
-    const uint64_t memory_bytes = stage->memory_bytes + records.len;
-    int error = 0;
     if (!records.len) return true;
-    struct home_letter *letter = memory_bytes > MEMORY_BYTES ? write_file(t, records, &error) : NULL;
-    if (!letter && (!error || memory_bytes <= (uint64_t)atomic_load(&t->shared->home.spare_bytes))) {
-        letter = home_letter_create(HOME_COPY_PART, records, SLICE(""));
-        stage->memory_bytes = memory_bytes;
-    } else if (!letter) {
-        cluster_complain(t,
-                         "This node cannot take a copy of the home keys: maxmemory has no room for it beside "
-                         "the present ones, and `dir` cannot be written: %s",
-                         strerror(-error));
-    }
+    const bool spills = stage->memory_bytes + records.len > MEMORY_BYTES;
+    struct home_letter *letter =
+        spills ? spill_part(t, records) : home_letter_create(HOME_COPY_PART, records, SLICE(""));
+    if (letter) home_letters_add(&stage->letters, letter);
+    if (!spills) stage->memory_bytes += records.len;
+    const bool works = letter && (!spills || spill_append(&t->home->spilled.spill, records.ptr, records.len));
     if (records.len > 4 * (size_t)PART_BYTES) buffer_free(&stage->records);
     buffer_clear(&stage->records);
-    if (letter) home_letters_add(&stage->letters, letter);
-    return letter != NULL;
+    if (works) stage_step(t);
+    return works;
+}
+
+static void forget_part(struct home_spilled *spilled)
+{
+    if (--spilled->parts) return;
+    spill_free(&spilled->spill);
+    buffer_free(&spilled->loaded);
 }
 
 bool stage_add(struct cluster_thread *t, struct slice records)
@@ -85,7 +93,7 @@ bool stage_post(struct cluster_thread *t, struct home_letter *begin, struct home
 void stage_drop_letters(struct cluster_thread *t, struct home_letters *letters)
 {
     for (struct home_letter *letter; (letter = home_letters_take(letters)); home_letter_release(letter))
-        if (letter->letter.kind == HOME_COPY_FILE) io_file_remove(t->io, letter->bytes);
+        if (letter->letter.kind == HOME_COPY_FILE) forget_part(&t->home->spilled);
 }
 
 void stage_drop(struct cluster_thread *t)
@@ -93,24 +101,30 @@ void stage_drop(struct cluster_thread *t)
     struct home_stage *stage = &t->home->stage;
     stage_drop_letters(t, &stage->letters);
     buffer_free(&stage->records);
-    *stage = (struct home_stage){.files = stage->files};
+    *stage = (struct home_stage){0};
 }
 
-struct home_letter *stage_load(struct cluster_thread *t, struct home_letter *file)
+bool stage_load(struct cluster_thread *t, const struct home_letter *file, struct home_letter **part)
 {
-    size_t len = 0;
-    int error = 0;
-    char *records = io_file_load(t->io, file->bytes, SIZE_MAX / 2, &len, &error);
-    const bool is_sound = records && crc32c(0, records, len) == file->node;
-    struct home_letter *part =
-        is_sound ? home_letter_create(HOME_COPY_PART, (struct slice){records, len}, SLICE("")) : NULL;
-    free(records);
-    io_file_remove(t->io, file->bytes);
-    if (!is_sound)
+    struct home_spilled *spilled = &t->home->spilled;
+    struct buffer *loaded = &spilled->loaded;
+    enum spill_result result = SPILL_READY;
+    while (result == SPILL_READY && buffer_len(loaded) < file->copy && !loaded->failed) {
+        const size_t left = file->copy - buffer_len(loaded);
+        struct slice bytes;
+        result = spill_peek(&spilled->spill, file->bytes_before + buffer_len(loaded), &bytes);
+        if (result == SPILL_READY) buffer_append(loaded, bytes.ptr, bytes.len < left ? bytes.len : left);
+    }
+    if (result == SPILL_WAITS) return false;
+    const struct slice records = buffer_contents(loaded);
+    const bool is_sound = records.len == file->copy && crc32c(0, records.ptr, records.len) == file->node;
+    *part = is_sound ? home_letter_create(HOME_COPY_PART, records, SLICE("")) : NULL;
+    if (!is_sound && !loaded->failed)
         cluster_complain(t, "Cannot read back a copy of the home keys from `dir`: %s",
-                         error ? strerror(-error) : "its checksum is wrong");
-    if (part) home_letter_release(file);
-    return part ? part : file;
+                         result == SPILL_READY ? "its checksum is wrong" : "the disk reports an error");
+    buffer_free(loaded);
+    forget_part(spilled);
+    return true;
 }
 
 void stage_remove_files(struct cluster_thread *t)
@@ -120,7 +134,7 @@ void stage_remove_files(struct cluster_thread *t)
     size_t count = 0;
     if (!disk_path(t, NULL, path) || io_dir_list(t->io, path, &entries, &count) != 0) return;
     for (size_t i = 0; i < count; i++)
-        if (!strncmp(entries[i].name, FILE_PREFIX, strlen(FILE_PREFIX)) &&
+        if (!strncmp(entries[i].name, OLD_FILE_PREFIX, strlen(OLD_FILE_PREFIX)) &&
             disk_path(t, entries[i].name, path))
             io_file_remove(t->io, path);
     io_dir_free(entries, count);

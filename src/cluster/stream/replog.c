@@ -279,7 +279,8 @@ static void keep_bound(struct cluster_thread *t)
 static void steer_input(struct cluster_thread *t)
 {
     const int64_t half = causal_needs_room(t) ? UNAPPLIED_MAX : atomic_load(&t->shared->backlog_limit) / 2;
-    const int64_t bytes = (int64_t)t->unapplied_bytes + atomic_load(&t->shared->parcel_bytes);
+    const int64_t bytes = (int64_t)t->unapplied_bytes + atomic_load(&t->shared->parcel_bytes) +
+                          atomic_load(&t->shared->unwritten_bytes);
     const bool is_crowded = bytes > (half < UNAPPLIED_MAX ? half : UNAPPLIED_MAX) && !t->stop_us;
     if (!is_crowded || !t->crowded_us) t->crowded_us = is_crowded ? t->now_us : 0;
     bool drops = is_crowded && t->now_us >= t->crowded_us + CROWDED_US;

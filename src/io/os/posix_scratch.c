@@ -3,65 +3,119 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/uio.h>
 #include <unistd.h>
 
 #include "io/scratch.h"
+#include "io/world.h"
 
 struct posix_scratch {
     struct io_scratch base;
-    int fd;
+    int fd; /* -1 until the first append */
+    uint64_t len;
+    char directory[];
 };
+
+/* ---- the file ---- */
 
 static int fd_of(const struct io_scratch *file)
 {
     return ((const struct posix_scratch *)file)->fd;
 }
 
-static bool scratch_append(struct io_scratch *file, const void *bytes, size_t len)
+/* Not every file system has O_TMPFILE. */
+static bool create_unnamed(struct posix_scratch *file)
 {
-    for (size_t done = 0; done < len;) {
-        const ssize_t written = write(fd_of(file), (const char *)bytes + done, len - done);
-        if (written < 0 && errno != EINTR) return false;
-        if (written > 0) done += (size_t)written;
-    }
-    return true;
+    char *path;
+    mkdir(file->directory, 0755); /* a failure shows below */
+    if (asprintf(&path, "%s/scratch-XXXXXX", file->directory) < 0) path = NULL;
+    if (path) file->fd = mkostemp(path, O_CLOEXEC);
+    if (file->fd >= 0)
+        unlink(path);
+    else
+        file->base.error = -errno;
+    free(path);
+    return file->fd >= 0;
+}
+
+static bool scratch_append(struct io_scratch *base, const void *bytes, size_t len)
+{
+    struct posix_scratch *file = (struct posix_scratch *)base;
+    if (file->fd < 0 && !create_unnamed(file)) return false;
+    const int64_t result = posix_write_all(file->fd, &(struct iovec){(void *)bytes, len}, 1, file->len);
+    if (result < 0) base->error = (int)result;
+    file->len += len;
+    return result >= 0;
 }
 
 static bool scratch_read(struct io_scratch *file, uint64_t offset, void *bytes, size_t len)
 {
-    for (size_t done = 0; done < len;) {
-        const ssize_t got = pread(fd_of(file), (char *)bytes + done, len - done, (off_t)(offset + done));
-        if (got == 0 || (got < 0 && errno != EINTR)) return false;
-        if (got > 0) done += (size_t)got;
-    }
-    return true;
+    return posix_read_all(fd_of(file), bytes, len, offset) == (int64_t)len;
+}
+
+static bool scratch_read_cached(struct io_scratch *file, uint64_t offset, void *bytes, size_t len)
+{
+    return preadv2(fd_of(file), &(struct iovec){bytes, len}, 1, (off_t)offset, RWF_NOWAIT) == (ssize_t)len;
 }
 
 static void scratch_close(struct io_scratch *file)
 {
-    close(fd_of(file));
+    if (fd_of(file) >= 0) close(fd_of(file));
     free(file);
 }
 
-/* Not every file system has O_TMPFILE. */
-static int create_unnamed(const char *directory)
+/* ---- the helper thread, which starts with the first job and stays ---- */
+
+static struct {
+    pthread_mutex_t mutex;
+    pthread_cond_t has_job;
+    struct io_scratch_job *first, *last;
+    struct io_thread *thread;
+} helper = {.mutex = PTHREAD_MUTEX_INITIALIZER, .has_job = PTHREAD_COND_INITIALIZER};
+
+static void run_jobs(void *unused)
 {
-    char *path;
-    if (asprintf(&path, "%s/scratch-XXXXXX", directory) < 0) return -1;
-    const int fd = mkostemp(path, O_CLOEXEC);
-    if (fd >= 0) unlink(path);
-    free(path);
-    return fd;
+    for (;;) {
+        pthread_mutex_lock(&helper.mutex);
+        while (!helper.first) pthread_cond_wait(&helper.has_job, &helper.mutex);
+        struct io_scratch_job *job = helper.first;
+        helper.first = job->next;
+        pthread_mutex_unlock(&helper.mutex);
+        job->run(job);
+    }
+}
+
+/* Without a thread, the caller has to wait after all. */
+static void scratch_begin(struct io_scratch_job *job)
+{
+    int error;
+    pthread_mutex_lock(&helper.mutex);
+    if (!helper.thread) helper.thread = io_thread_start("weft-scratch", run_jobs, NULL, &error);
+    const bool has_thread = helper.thread != NULL;
+    if (has_thread) {
+        job->next = NULL;
+        *(helper.first ? &helper.last->next : &helper.first) = job;
+        helper.last = job;
+        pthread_cond_signal(&helper.has_job);
+    }
+    pthread_mutex_unlock(&helper.mutex);
+    if (!has_thread) job->run(job);
 }
 
 struct io_scratch *posix_scratch_open(struct io *io, const char *directory)
 {
-    struct posix_scratch *file = malloc(sizeof *file);
+    const size_t size = strlen(directory) + 1;
+    struct posix_scratch *file = malloc(sizeof *file + size);
     if (!file) return NULL;
-    *file = (struct posix_scratch){{scratch_append, scratch_read, scratch_close}, create_unnamed(directory)};
-    if (file->fd >= 0) return &file->base;
-    free(file);
-    return NULL;
+    file->base = (struct io_scratch){scratch_append,      scratch_read,  scratch_close,
+                                     scratch_read_cached, scratch_begin, 0};
+    file->fd = -1;
+    file->len = 0;
+    memcpy(file->directory, directory, size);
+    return &file->base;
 }

@@ -229,12 +229,11 @@ static bool convert_all(struct converter *c)
 bool archive_job_convert(struct archive_job *job)
 {
     struct converter *c = aligned_alloc(_Alignof(struct converter), sizeof *c);
-    char slices[LOG_PATH_MAX];
     if (!c) return archive_job_fail(job, "out of memory");
     memset(c, 0, sizeof *c);
-    snprintf(slices, sizeof slices, "%s/load.slices", job->directory);
     c->job = job;
-    c->slicer = (struct slicer){.output = &c->output, .memory = job->node->memory, .path = slices};
+    c->slicer =
+        (struct slicer){.output = &c->output, .memory = job->node->memory, .directory = job->directory};
     c->output = (struct rdb_output){.io = job->io,
                                     .directory = job->directory,
                                     .spare_bytes = ARCHIVE_JOB_SPARE_BYTES,

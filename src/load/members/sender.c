@@ -131,7 +131,8 @@ enum loader_pace members_send_file(struct loader *loader)
     bool is_full = false;
     for (unsigned node = 1; node < ORIGIN_NODES; node++) is_full |= send_pieces(member, node, PIECE_BYTES);
     if (is_full) return loader_wait(loader, "the other members");
-    if (!loader_file_peek(loader, &window)) return LOADER_FAILS;
+    const enum loader_pace pace = loader_file_peek(loader, &window);
+    if (pace != LOADER_WORKS) return pace;
     if (!members_lock(loader)) return LOADER_POLLS;
     const bool is_last = loader->file.offset + window.len == loader->file.bytes;
     loader_file_skip(loader, rdb_file_take(file, window.ptr, window.len));

@@ -88,7 +88,9 @@ static enum loader_pace interrupt(struct loader *loader, const struct primary_so
 enum loader_pace follow_some(struct loader *loader)
 {
     struct primary_source *source = primary_source_of(loader->source);
-    if (!follow_queue_refill(&source->queue, loader->shard))
+    const enum spill_result refilled = follow_queue_refill(&source->queue, loader->shard);
+    if (refilled == SPILL_WAITS) return LOADER_POLLS;
+    if (refilled != SPILL_READY)
         return loader_fail(
             loader, "no memory for the primary's commands, or their file cannot be read. " FOLLOW_ADVICE);
     const bool is_drained = source->queue.is_starved;

@@ -35,51 +35,55 @@ static char *extend(struct follow_queue *queue, struct shard *shard, size_t len)
 static bool file_has_room(const struct follow_queue *queue, struct shard *shard, const char *directory,
                           size_t len)
 {
-    const uint64_t bytes = queue->written + len;
+    const uint64_t bytes = queue->file.bytes + len;
     if (bytes > (uint64_t)shard_config(shard)->repl_backlog_disk_size) return false;
-    if (bytes / WINDOW_BYTES == queue->written / WINDOW_BYTES) return true;
+    if (bytes / WINDOW_BYTES == queue->file.bytes / WINDOW_BYTES) return true;
     const int64_t free_bytes = io_disk_free(shard_io(shard), directory);
     return free_bytes < 0 || bytes <= (uint64_t)free_bytes;
 }
 
 static void close_file(struct follow_queue *queue)
 {
-    if (queue->file) queue->file->close(queue->file);
-    queue->file = NULL;
-    queue->written = queue->read = 0;
-    queue->is_full = false;
+    spill_free(&queue->file);
+    queue->read = 0;
 }
 
 bool follow_queue_push(struct follow_queue *queue, struct shard *shard, const char *directory,
                        struct slice bytes)
 {
+    struct spill *file = &queue->file;
+    if (queue->has_lost) return false;
+    spill_write_behind(file, shard_io(shard), directory);
     if (!bytes.len) return true;
-    if (queue->read == queue->written &&
-        (queue->is_starved || follow_queue_window(queue).len < WINDOW_BYTES)) {
+    if (queue->read == file->bytes && (queue->is_starved || follow_queue_window(queue).len < WINDOW_BYTES)) {
         char *room = extend(queue, shard, bytes.len);
         if (room) memcpy(room, bytes.ptr, bytes.len);
         return room != NULL;
     }
-    if (queue->is_full || !file_has_room(queue, shard, directory, bytes.len)) return false;
-    if (!queue->file) queue->file = io_scratch_open(shard_io(shard), directory);
-    queue->is_full = !queue->file || !queue->file->append(queue->file, bytes.ptr, bytes.len);
-    if (!queue->is_full) queue->written += bytes.len;
-    return !queue->is_full;
+    if (file->error || spill_is_behind(file) || !file_has_room(queue, shard, directory, bytes.len))
+        return false;
+    queue->has_lost = !spill_append(file, bytes.ptr, bytes.len);
+    if (!queue->has_lost) spill_write_behind(file, shard_io(shard), directory);
+    return !queue->has_lost;
 }
 
-bool follow_queue_refill(struct follow_queue *queue, struct shard *shard)
+enum spill_result follow_queue_refill(struct follow_queue *queue, struct shard *shard)
 {
-    DCHECK(queue->read <= queue->written);
-    const uint64_t left = queue->written - queue->read;
-    const size_t len = left < PIECE_BYTES ? (size_t)left : PIECE_BYTES;
-    if (!queue->is_starved) return true;
-    if (len) {
+    DCHECK(queue->read <= queue->file.bytes);
+    if (queue->has_lost) return SPILL_UNREADABLE;
+    if (!queue->is_starved) return SPILL_READY;
+    if (queue->read < queue->file.bytes) {
+        struct slice bytes;
+        const enum spill_result result = spill_peek(&queue->file, queue->read, &bytes);
+        if (result != SPILL_READY) return result;
+        const size_t len = bytes.len < PIECE_BYTES ? bytes.len : PIECE_BYTES;
         char *room = extend(queue, shard, len);
-        if (!room || !queue->file->read(queue->file, queue->read, room, len)) return false;
+        if (!room) return SPILL_UNREADABLE;
+        memcpy(room, bytes.ptr, len);
         queue->read += len;
     }
-    if (len == left) close_file(queue);
-    return !queue->window.failed;
+    if (queue->read == queue->file.bytes) close_file(queue);
+    return queue->window.failed ? SPILL_UNREADABLE : SPILL_READY;
 }
 
 void follow_queue_free(struct follow_queue *queue, struct shard *shard)

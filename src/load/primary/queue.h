@@ -3,29 +3,29 @@
  *
  *     push ─▶ scratch file, only while the reader lags ─▶ window ─▶ reader
  *
- * All zeros: empty. Memory: a megabyte, or the one command that the reader waits for.
+ * All zeros: empty. Memory: a few megabytes, or the one command that the reader waits for.
  * Tests: test/blackbox/load/primary_test.py. */
 #ifndef WEFT_LOAD_PRIMARY_QUEUE_H
 #define WEFT_LOAD_PRIMARY_QUEUE_H
 
 #include "base/buffer.h"
-#include "io/scratch.h"
+#include "io/spill.h"
 #include "shard/shard.h"
 
 struct follow_queue {
     struct buffer window;
-    size_t at;       /* the reader has used so much of the window */
-    bool is_starved; /* ... and cannot use the rest until more has come. The reader sets both */
-    struct io_scratch *file;
-    uint64_t written, read; /* bytes of the file */
-    bool is_full;           /* it takes no more until it has been read */
+    size_t at;         /* the reader has used so much of the window */
+    bool is_starved;   /* ... and cannot use the rest until more has come. The reader sets both */
+    struct spill file; /* after an error it takes no more until it has been read */
+    uint64_t read;     /* of that */
+    bool has_lost;     /* there was no memory for all bytes of a push */
 };
 
 /* False: there is no room now. The file grows up to repl-backlog-disk-size, or half the free space. */
 bool follow_queue_push(struct follow_queue *queue, struct shard *shard, const char *directory,
                        struct slice bytes);
-/* Gives a starved reader more of the file, if there is any. False: no memory, or the file cannot be read. */
-bool follow_queue_refill(struct follow_queue *queue, struct shard *shard);
+/* Gives a starved reader more of the file, if there is any. SPILL_UNREADABLE is also for lack of memory. */
+enum spill_result follow_queue_refill(struct follow_queue *queue, struct shard *shard);
 void follow_queue_free(struct follow_queue *queue, struct shard *shard);
 
 static inline struct slice follow_queue_window(const struct follow_queue *queue)

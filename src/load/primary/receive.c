@@ -5,6 +5,8 @@
 
 #include "cluster/cluster.h"
 
+#define DISK_POLL_US 1000
+
 static struct primary_target target_of(const struct loader *loader, const struct primary_source *source)
 {
     const struct node *node = shard_node(loader->shard);
@@ -99,6 +101,7 @@ static bool copy(struct loader *loader, struct primary_source *source)
     struct primary_link *link = &source->link;
     struct slice bytes = primary_link_input(link);
     const char *end = NULL;
+    if (loader_file_is_behind(loader)) return false;
     if (link->snapshot.has_mark) {
         end = memmem(bytes.ptr, bytes.len, link->snapshot.mark, NODE_ID_LEN);
         bytes.len -= bytes.len < NODE_ID_LEN ? bytes.len : NODE_ID_LEN; /* the mark may begin there */
@@ -149,6 +152,9 @@ bool receive_some(struct loader *loader)
     if (source->state == RECEIVE_STREAMS)
         primary_link_acknowledge(link, source->follows ? source->position.place.offset : 0, -1);
     primary_link_control_flow(link, needs_input);
+    if (source->state == RECEIVE_COPIES ? spill_is_behind(&loader->file.spill)
+                                        : spill_is_behind(&source->queue.file))
+        source->base.due_us = now_us + DISK_POLL_US;
     /* Once the old data may be gone, all that has arrived is applied first. */
     if (source->state != RECEIVE_LOST || loader->machine.step > LOADER_CLOSING) return true;
     loader_fail(loader, "%s: %s", source->name, source->down);

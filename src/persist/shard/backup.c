@@ -245,10 +245,8 @@ static uint16_t version_needed(const struct backup *b)
 static bool write_file(struct backup *b)
 {
     const uint16_t version = version_needed(b);
-    char sliced[LOG_PATH_MAX];
-    snprintf(sliced, sizeof sliced, "%s/" BACKUP_FILE ".slices", b->folder);
     b->output = (struct rdb_output){.io = b->io, .sync_bytes = BACKUP_SYNC_BYTES, .slicer = &b->slicer};
-    b->slicer = (struct slicer){.output = &b->output, .memory = b->node->memory, .path = sliced};
+    b->slicer = (struct slicer){.output = &b->output, .memory = b->node->memory, .directory = b->folder};
     rdb_output_create(&b->output, b->path, b->temporary);
     rdb_output_begin(&b->output, b->node, node_time_us(b->node, b->io), version, b->is_share);
     if (!rdb_output_error(&b->output)) write_all(b);

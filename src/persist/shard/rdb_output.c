@@ -64,7 +64,8 @@ void rdb_output_adopt(struct rdb_output *output, struct io_file *file)
     output->file = file;
 }
 
-void rdb_output_append_to(struct rdb_output *output, struct io_file *file, uint64_t *end, struct slice bytes)
+void rdb_output_append_to(struct rdb_output *output, struct io_scratch *scratch, uint64_t *end,
+                          struct slice bytes)
 {
     output->unchecked_bytes += bytes.len;
     if (output->directory && output->unchecked_bytes >= CHECK_BYTES) {
@@ -73,18 +74,18 @@ void rdb_output_append_to(struct rdb_output *output, struct io_file *file, uint6
         output->unchecked_bytes = 0;
     }
     if (rdb_output_error(output)) return;
-    CHECK(file || output->scratch);
-    if (file)
-        rdb_output_check(output, blocking_write(output->io, file, bytes, *end));
-    else if (!output->scratch->append(output->scratch, bytes.ptr, bytes.len))
-        rdb_output_check(output, -EIO);
+    CHECK(scratch || output->file);
+    if (!scratch)
+        rdb_output_check(output, blocking_write(output->io, output->file, bytes, *end));
+    else if (!scratch->append(scratch, bytes.ptr, bytes.len))
+        rdb_output_check(output, scratch->error);
     *end += bytes.len;
 }
 
 static void flush(struct rdb_output *output)
 {
     if (!rdb_output_check(output, output->encoder.out.failed ? -ENOMEM : 0)) return;
-    rdb_output_append_to(output, output->file, &output->bytes, rdb_file_hand_out(&output->encoder));
+    rdb_output_append_to(output, output->scratch, &output->bytes, rdb_file_hand_out(&output->encoder));
     rdb_writer_clear(&output->encoder.out);
     if (!output->sync_bytes || output->bytes - output->synced_bytes < output->sync_bytes) return;
     output->synced_bytes = output->bytes;

@@ -88,7 +88,9 @@ static inline int rdb_output_error(const struct rdb_output *output)
 {
     return atomic_load(&output->error);
 }
-/* Appends to another file on the same disk, under the same rules for errors and `spare_bytes`. */
-void rdb_output_append_to(struct rdb_output *output, struct io_file *file, uint64_t *end, struct slice bytes);
+/* Appends to a scratch file on the same disk, under the same rules for errors and `spare_bytes`. NULL stands
+ * for the output's own file. */
+void rdb_output_append_to(struct rdb_output *output, struct io_scratch *scratch, uint64_t *end,
+                          struct slice bytes);
 
 #endif

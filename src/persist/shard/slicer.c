@@ -1,10 +1,10 @@
 /* Routes the records of sliced collections to their slices. See slicer.h. */
 #include "persist/shard/slicer.h"
 
+#include <errno.h>
 #include <stdlib.h>
 
 #include "base/number.h"
-#include "io/blocking.h"
 #include "persist/shard/rdb_output.h"
 #include "store/internal.h"
 #include "store/mutate/mutate.h"
@@ -238,11 +238,9 @@ static void move_element(void *context, struct entry *entry, enum record_op op, 
 static void open_file(struct slicer *slicer)
 {
     struct io *io = slicer->output->io;
-    const int flags = IO_FILE_READ | IO_FILE_WRITE | IO_FILE_CREATE | IO_FILE_EXCLUSIVE;
     io_entropy(io, &slicer->secret, sizeof slicer->secret);
-    io_file_remove(io, slicer->path); /* a crash may have left it */
-    rdb_output_check(slicer->output, blocking_open(io, slicer->path, flags, &slicer->file));
-    io_file_remove(io, slicer->path);
+    slicer->file = io_scratch_open(io, slicer->directory);
+    rdb_output_check(slicer->output, slicer->file ? 0 : -ENOMEM);
 }
 
 static enum apply_result move_to_disk(struct slicer *slicer, struct entry *entry)
@@ -334,7 +332,8 @@ void slicer_end(struct slicer *slicer)
     }
     CHECK(slicer->unwritten_bytes == 0);
     free(slicer->keys);
-    blocking_close(slicer->output->io, &slicer->file);
+    if (slicer->file) slicer->file->close(slicer->file);
+    slicer->file = NULL;
     slicer->keys = NULL;
     slicer->key_count = slicer->file_bytes = 0;
 }

@@ -23,7 +23,7 @@
 #include "store/replay/subset.h"
 #include "types/stream.h"
 
-struct io_file;
+struct io_scratch;
 struct rdb_output;
 
 struct slicer_extent {
@@ -60,12 +60,12 @@ struct slicer {
     /* Set by the user. */
     struct rdb_output *output; /* for its io and its spare bytes, and it gets the errors */
     const struct slab_memory *memory;
-    const char *path; /* that the file has for a moment */
+    const char *directory; /* of its scratch file */
     /* Result: a sliced hash was written with the TTLs of fields. */
     bool has_field_ttls;
     /* Private. */
     uint64_t slice_bytes, unwritten_bytes, file_bytes;
-    struct io_file *file;
+    struct io_scratch *file;
     uint64_t secret; /* begins each stub, so that no client's string is taken for one */
     struct sliced *keys;
     size_t key_count;

@@ -2,7 +2,6 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include "io/blocking.h"
 #include "persist/shard/rdb_output.h"
 #include "persist/shard/slicer.h"
 #include "store/mutate/mutate_stream.h"
@@ -38,12 +37,10 @@ void slicer_read(struct slicer *slicer, const struct slicer_slice *slice,
     for (size_t at = 0; at < buffer_len(&slice->extents) && !rdb_output_error(output); at += sizeof extent) {
         memcpy(&extent, slice->extents.begin + at, sizeof extent);
         char *bytes = malloc(extent.len);
-        const int64_t result =
-            bytes ? blocking_read(output->io, slicer->file, bytes, extent.len, extent.at) : -ENOMEM;
-        if (result == (int64_t)extent.len)
+        if (bytes && slicer->file->read(slicer->file, extent.at, bytes, extent.len))
             take(slicer, context, bytes, extent.len);
         else
-            rdb_output_check(output, result < 0 ? result : -EIO);
+            rdb_output_check(output, bytes ? -EIO : -ENOMEM);
         free(bytes);
     }
     take(slicer, context, slice->unwritten.begin, buffer_len(&slice->unwritten));

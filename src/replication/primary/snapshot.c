@@ -117,7 +117,7 @@ void snapshot_add(struct snapshot *snapshot, unsigned partition, struct slice re
 struct maker {
     struct snapshot *snapshot;
     struct io *io;
-    struct io_file *scratch;
+    struct io_scratch *scratch;
     uint64_t scratch_bytes;
     struct span {
         uint64_t at, len;
@@ -129,10 +129,10 @@ struct maker {
 };
 
 /* NULL: it has failed, and so has the snapshot. */
-static struct io_file *open_nameless(struct maker *m, int flags)
+static struct io_file *open_nameless(struct maker *m)
 {
     struct io_file *file;
-    snapshot_fail(m->snapshot, blocking_open(m->io, m->snapshot->path, flags | IO_FILE_WRITE, &file));
+    snapshot_fail(m->snapshot, blocking_open(m->io, m->snapshot->path, IO_FILE_WRITE, &file));
     io_file_remove(m->io, m->snapshot->path);
     return file;
 }
@@ -213,11 +213,10 @@ static void load(struct maker *m, struct partition *partition, uint16_t part)
         const struct span *span = &m->spans[i];
         if (span->partition != part) continue;
         uint8_t *bytes = malloc(span->len);
-        const int64_t result = bytes ? blocking_read(m->io, m->scratch, bytes, span->len, span->at) : -ENOMEM;
-        if (result == (int64_t)span->len)
+        if (bytes && m->scratch->read(m->scratch, span->at, bytes, span->len))
             apply(m, partition, bytes, span->len);
         else
-            snapshot_fail(m->snapshot, result < 0 ? (int)result : -EIO);
+            snapshot_fail(m->snapshot, bytes ? -EIO : -ENOMEM);
         free(bytes);
     }
 }
@@ -264,7 +263,7 @@ static void write_parts(struct maker *m)
     /* No key expires: what follows the cut may refer to one whose time has passed by now. */
     snapshot->store.env.expiry_paused = true;
     m->slicer = (struct slicer){
-        .output = &snapshot->output, .memory = snapshot->store.node->memory, .path = snapshot->path};
+        .output = &snapshot->output, .memory = snapshot->store.node->memory, .directory = snapshot->folder};
     snapshot->output.slicer = &m->slicer;
     for (uint16_t p = 0; p < PARTITION_COUNT; p++) {
         const uint64_t bytes = snapshot->part_bytes[p] + snapshot->part_bytes[PARTITION_COUNT + p];
@@ -283,14 +282,14 @@ void snapshot_run(void *argument)
         snapshot->output.sync_bytes = BACKUP_SYNC_BYTES;
         rdb_output_create(&snapshot->output, snapshot->job->path, snapshot->job->temporary);
     } else {
-        rdb_output_adopt(&snapshot->output, open_nameless(&m, 0));
+        rdb_output_adopt(&snapshot->output, open_nameless(&m));
     }
-    if (!has_failed(snapshot))
-        m.scratch = open_nameless(&m, IO_FILE_READ | IO_FILE_CREATE | IO_FILE_EXCLUSIVE);
+    if (!has_failed(snapshot)) m.scratch = io_scratch_open(m.io, snapshot->folder);
+    if (!m.scratch) snapshot_fail(snapshot, -ENOMEM);
     gather(&m);
     if (!has_failed(snapshot)) write_parts(&m);
     rdb_output_finish(&snapshot->output);
-    blocking_close(m.io, &m.scratch);
+    if (m.scratch) m.scratch->close(m.scratch);
     free(m.spans);
     atomic_store(&snapshot->is_over, true);
 }

@@ -1,13 +1,13 @@
 #!/usr/bin/python3
 """Patches and copies of the home keys: how little travels, and what a node has while it takes one."""
 import concurrent.futures
-import glob
 import os
 import random
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import end, number  # noqa: E402
+from disk import scratch_files  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import ALWAYS, homed, insist, local_size, others, start_again, wait_home, wait_said  # noqa: E402
 from queries import fails  # noqa: E402
@@ -93,10 +93,6 @@ def fall_behind(cluster, node, count):
     fill(home, count, 'b')
 
 
-def staged_files(server):
-    return glob.glob(server.dir + '/weft-data/home-copy-*')
-
-
 @suite.test
 def a_follower_keeps_its_keys_and_its_vote_until_its_copy_is_whole(t):
     with homed(t, 3, *SMALL_RING, *UNCOMPRESSED, *ALWAYS) as cluster:
@@ -106,7 +102,7 @@ def a_follower_keeps_its_keys_and_its_vote_until_its_copy_is_whole(t):
         fall_behind(cluster, node, 300)
         cluster.network.rates[home, node] = 4e6
         start_again(s)
-        wait_until(lambda: staged_files(s), 60, 'its copy is under way', 0.005)
+        wait_until(lambda: scratch_files(s), 60, 'its copy is under way', 0.005)
         cluster.network.isolate(node)
         for _ in 'before a crash', 'and after it':
             equal((local_size(s), s.info()['cluster_home_voter']), (10, '1'))
@@ -114,11 +110,12 @@ def a_follower_keeps_its_keys_and_its_vote_until_its_copy_is_whole(t):
             cluster.network.close_cut_links()
             start_again(s)
             wait_until(lambda: s.info()['cluster_home_voter'] == '1', 60, 'it may vote')
-        equal(staged_files(s), [])
+        equal(scratch_files(s), [])
         cluster.network.rates.clear()
         cluster.heal()
         cluster.wait_same_digest()
-        equal((taken(cluster, node), staged_files(s)), ([0, 1], []))
+        equal(taken(cluster, node), [0, 1])
+        wait_until(lambda: not scratch_files(s), 60, 'the staged copy is gone')
 
 
 @suite.test

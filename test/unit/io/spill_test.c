@@ -1,6 +1,7 @@
 /* A spill returns what was appended, from memory and from its file, and frees what is released. */
 #include "io/spill.h"
 
+#include <errno.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -18,11 +19,14 @@
 static struct {
     struct buffer bytes;
     bool is_open, fails_reads;
+    struct io_scratch_job *jobs[3]; /* that wait for the helper */
+    size_t job_count;
 } disk;
 
 static bool append_to_disk(struct io_scratch *file, const void *bytes, size_t len)
 {
     buffer_append(&disk.bytes, bytes, len);
+    file->error = -ENOSPC;
     return !disk.bytes.failed;
 }
 
@@ -39,23 +43,43 @@ static void close_disk(struct io_scratch *file)
     memset(&disk, 0, sizeof disk);
 }
 
+static bool has_no_cache(struct io_scratch *file, uint64_t offset, void *bytes, size_t len)
+{
+    return false;
+}
+
+static void begin_job(struct io_scratch_job *job)
+{
+    assert_true(disk.job_count < ARRAY_LEN(disk.jobs));
+    disk.jobs[disk.job_count++] = job;
+}
+
+static void run_jobs(void *unused)
+{
+    const size_t count = disk.job_count;
+    disk.job_count = 0;
+    for (size_t i = 0; i < count; i++) disk.jobs[i]->run(disk.jobs[i]);
+}
+
 static struct io_scratch *open_disk(struct io *io, const char *directory)
 {
-    static struct io_scratch file = {append_to_disk, read_disk, close_disk};
+    static struct io_scratch file = {append_to_disk, read_disk, close_disk, has_no_cache, begin_job, 0};
     assert_false(disk.is_open);
     disk.is_open = true;
     return &file;
 }
 
-static int make_directory(struct io *io, const char *path)
-{
-    return 0;
-}
+static const struct io_ops ops = {.scratch_open = open_disk};
 
 static bool write_out(struct spill *spill)
 {
-    static const struct io_ops ops = {.scratch_open = open_disk, .dir_make = make_directory};
-    return spill_write_out(spill, &(struct io){.ops = &ops}, "directory");
+    spill_write_out(spill, &(struct io){.ops = &ops}, "directory");
+    return !spill->error;
+}
+
+static void write_behind(struct spill *spill)
+{
+    spill_write_behind(spill, &(struct io){.ops = &ops}, "directory");
 }
 
 static void append_pieces(struct spill *spill, uint32_t first, uint32_t end)
@@ -116,11 +140,52 @@ static void test_a_damaged_file_is_noticed(void **state)
     }
 }
 
+static void test_only_the_helper_waits_for_the_disk(void **state)
+{
+    struct spill spill = {.await = run_jobs};
+    struct slice bytes;
+    append_pieces(&spill, 0, 100);
+    write_behind(&spill);
+    assert_false(spill_is_behind(&spill));
+    append_pieces(&spill, 100, PIECES);
+    write_behind(&spill);
+    assert_true(spill_is_behind(&spill));
+    assert_int_equal(buffer_len(&disk.bytes), 0);
+    run_jobs(NULL);
+    write_behind(&spill);
+    assert_int_equal(spill.memory_bytes, (PIECES - 100) * PIECE_BYTES);
+    assert_int_equal(spill_peek(&spill, 0, &bytes), SPILL_WAITS);
+    assert_int_equal(spill_peek(&spill, 100 * PIECE_BYTES, &bytes), SPILL_READY);
+    read_and_release(&spill, 100, PIECES); /* while they are being written */
+    assert_int_equal(check(&spill), SPILL_INTACT);
+    read_and_release(&spill, 0, 100);
+    spill_free(&spill);
+    assert_true(disk.is_open);
+    run_jobs(NULL);
+    assert_false(disk.is_open);
+}
+
+static void test_a_write_outlives_its_spill(void **state)
+{
+    struct spill spill = {0};
+    append_pieces(&spill, 0, PIECES);
+    write_behind(&spill);
+    spill_free(&spill);
+    disk.jobs[0]->run(disk.jobs[0]);
+    uint32_t last;
+    memcpy(&last, disk.bytes.at - sizeof last, sizeof last);
+    assert_int_equal(last, PIECES * PIECE_WORDS - 1);
+    disk.jobs[1]->run(disk.jobs[1]);
+    assert_false(disk.is_open);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_failed_write_loses_nothing_and_blocks_go_when_released),
         cmocka_unit_test(test_a_damaged_file_is_noticed),
+        cmocka_unit_test(test_only_the_helper_waits_for_the_disk),
+        cmocka_unit_test(test_a_write_outlives_its_spill),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

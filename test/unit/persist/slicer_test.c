@@ -157,14 +157,12 @@ static void run_seed(struct run *run, uint64_t seed)
 static void test_random_commands(void **state)
 {
     char directory[] = "/tmp/weft-slicer-XXXXXX";
-    char path[100];
     int error;
     struct run *run = calloc(1, sizeof *run);
     struct io_world *world = io_world_create(IO_BACKEND_EPOLL, &error);
     assert_non_null(mkdtemp(directory));
-    snprintf(path, sizeof path, "%s/slicer", directory);
     run->output.io = io_create(world, &error);
-    run->slicer = (struct slicer){.output = &run->output, .memory = &slab_memory, .path = path};
+    run->slicer = (struct slicer){.output = &run->output, .memory = &slab_memory, .directory = directory};
     for (uint64_t seed = 1; seed <= 12; seed++) run_seed(run, seed);
     static const enum item_type types[] = {ITEM_LIST, ITEM_SET,    ITEM_ZSET,
                                            ITEM_HASH, ITEM_STREAM, ITEM_BLOOM};

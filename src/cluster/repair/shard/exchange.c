@@ -48,6 +48,7 @@ void exchange_destroy(struct cluster_exchange *exchange)
     if (exchange->source) repair_source_destroy(exchange->source);
     repair_receiver_destroy(exchange->receiver);
     atomic_fetch_sub(&exchange->cluster->staged_bytes, (int64_t)exchange->spool.memory_bytes);
+    staging_count_unwritten(exchange, 0);
     if (exchange->first) parcel_free(exchange->first);
     spill_free(&exchange->spool);
     buffer_free(&exchange->out);

@@ -28,6 +28,7 @@ struct cluster_exchange {
     bool stays_open;              /* repair_receiver_stay_open() */
     uint64_t number;              /* of the parcel that has begun or last refreshed it */
     struct spill spool;           /* its memory counts in cluster->staged_bytes */
+    uint64_t unwritten_bytes;     /* its part of cluster->unwritten_bytes */
     bool has_news;                /* the source has seen changes that this node has not */
     bool has_missing;             /* the source may lack keys, or this node by its eviction policy */
     uint32_t large_removals;      /* crdt_large_removals() at its start */
@@ -49,7 +50,9 @@ void exchange_flush(struct peers_shard *own, struct cluster_exchange *exchange);
 /* ---- staging.c: the receiver's spool ---- */
 struct repair_receiver *staging_create_receiver(struct cluster_exchange *exchange,
                                                 struct repair_tree *tree); /* NULL: no memory */
-void staging_keep_bound(struct peers_shard *own, struct cluster_exchange *exchange);
+/* True: the disk is at work, so call it again. */
+bool staging_keep_bound(struct peers_shard *own, struct cluster_exchange *exchange);
+void staging_count_unwritten(struct cluster_exchange *exchange, uint64_t bytes);
 bool staging_is_intact(struct cluster_exchange *exchange, struct crdt *crdt); /* may pause */
 
 /* ---- receiver.c ---- */

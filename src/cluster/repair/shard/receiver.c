@@ -293,9 +293,9 @@ static enum peers_progress compare(struct peers_shard *own, unsigned p, int64_t 
         exchange->holds_since_us = 0;
     else if (!exchange->holds_since_us)
         exchange->holds_since_us = shard_monotonic_us(own->shard);
-    if (exchange->status <= REPAIR_STAGED) staging_keep_bound(own, exchange);
+    const bool is_writing = exchange->status <= REPAIR_STAGED && staging_keep_bound(own, exchange);
     if (exchange->status == REPAIR_STAGED) run_staged(own, p);
-    return progress;
+    return is_writing && progress == PEERS_IDLE ? PEERS_LATER : progress;
 }
 
 enum peers_progress peers_receiver_run(struct peers_shard *own, unsigned p, int64_t until_us)

@@ -50,8 +50,8 @@ struct repair_receiver *staging_create_receiver(struct cluster_exchange *exchang
     return receiver;
 }
 
-/* Writing blocks the shard, so ordinary repairs must not: their pass limits how many run at once. A causal
- * node has to keep all partitions until its one join. */
+/* Ordinary repairs need none: their pass limits how many run at once. A causal node has to keep all
+ * partitions until its one join. */
 static bool needs_file(const struct cluster_exchange *exchange)
 {
     const int64_t share = atomic_load(&exchange->cluster->backlog_limit) / BACKLOG_SHARE;
@@ -59,22 +59,43 @@ static bool needs_file(const struct cluster_exchange *exchange)
     return exchange->spool.bytes > LARGE_BYTES && exchange->spool.bytes > (uint64_t)share;
 }
 
-void staging_keep_bound(struct peers_shard *own, struct cluster_exchange *exchange)
+void staging_count_unwritten(struct cluster_exchange *exchange, uint64_t bytes)
 {
-    struct cluster *cluster = own->cluster;
-    const uint64_t bytes_before = exchange->spool.memory_bytes;
+    const int64_t growth = (int64_t)(bytes - exchange->unwritten_bytes);
+    if (growth) atomic_fetch_add(&exchange->cluster->unwritten_bytes, growth);
+    exchange->unwritten_bytes = bytes;
+}
+
+bool staging_keep_bound(struct peers_shard *own, struct cluster_exchange *exchange)
+{
+    struct spill *spool = &exchange->spool;
+    uint64_t bytes_before = spool->memory_bytes;
     char directory[LOG_PATH_MAX];
-    if (!bytes_before || !needs_file(exchange)) return;
-    MARK("repair.staged_on_disk");
-    const bool is_written = persist_scratch_directory(own->shard, directory) &&
-                            spill_write_out(&exchange->spool, shard_io(own->shard), directory);
-    if (!is_written && exchange->stays_open) atomic_store(&cluster->causal.lacks_disk, true);
+    spill_collect(spool);
     count_memory(exchange, bytes_before);
+    if (spool->memory_bytes && needs_file(exchange)) {
+        MARK("repair.staged_on_disk");
+        bytes_before = spool->memory_bytes;
+        const bool has_directory = persist_scratch_directory(own->shard, directory);
+        if (has_directory) spill_write_behind(spool, shard_io(own->shard), directory);
+        if ((!has_directory || spool->error) && exchange->stays_open)
+            atomic_store(&exchange->cluster->causal.lacks_disk, true);
+        count_memory(exchange, bytes_before);
+    }
+    staging_count_unwritten(exchange, spill_is_writing(spool) ? spool->memory_bytes : 0);
+    return spill_is_writing(spool);
+}
+
+static void offer_pause(void *crdt)
+{
+    crdt_offer_pause(crdt);
 }
 
 bool staging_is_intact(struct cluster_exchange *exchange, struct crdt *crdt)
 {
     enum spill_check check;
+    exchange->spool.await = offer_pause;
+    exchange->spool.context = crdt;
     while ((check = spill_check_some(&exchange->spool)) == SPILL_UNCHECKED) crdt_offer_pause(crdt);
     return check == SPILL_INTACT;
 }
