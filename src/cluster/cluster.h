@@ -161,7 +161,7 @@ struct cluster_site {
     _Atomic bool is_needed_by_home;   /* the voters in other sites are no majority */
 };
 
-#define CLUSTER_ORIGINS_KEPT 512 /* from here on, starts reuse origins (origins/reuse.h) */
+#define CLUSTER_ORIGINS_KEPT 64 /* from here on, starts reuse origins (origins/reuse.h) */
 
 /* By an origin's alias. */
 struct cluster_position {

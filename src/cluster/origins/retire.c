@@ -8,7 +8,7 @@
 
 #include "base/mark.h"
 
-#define LISTED_SHARE 8 /* of cluster->origins_kept */
+#define LISTED_SHARE 2 /* of cluster->origins_kept */
 #define LISTED_MIN   2
 
 struct retire_state {

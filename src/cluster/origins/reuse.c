@@ -7,7 +7,7 @@
 #include "crdt/lattice/vector.h"
 #include "crdt/partition/derived.h"
 
-#define POOL_SHARE 16 /* of cluster->origins_kept: a node with fewer origins would reuse each too soon */
+#define POOL_SHARE 2 /* of cluster->origins_kept: a node with fewer origins would reuse each too soon */
 #define POOL_MIN   2
 #define KEPT_MAX   3700 /* leaves aliases for the streams of all members, and of their last starts */
 
