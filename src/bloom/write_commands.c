@@ -3,14 +3,13 @@
 #include "bloom/chains.h"
 #include "bloom/formats.h"
 #include "command/command.h"
-#include "command/memory_room.h"
+#include "command/key/footprint.h"
 #include "store/mutate/build.h"
 
 #define ERROR_RATE_MAX   0.25
 #define CAPACITY_MAX     (INT64_C(1) << 30)
 #define EXPANSION_MAX    32768
 #define FILTER_BYTES_MAX (UINT64_C(1) << 32)
-#define UNCHECKED_BYTES  (64U << 10) /* by which a command may pass maxmemory, as any write may */
 
 /* ---- memory ---- */
 
@@ -77,11 +76,7 @@ static struct growth growth_for(const struct command_context *ctx, const struct 
 static bool fits_maxmemory(struct command_context *ctx, const struct entry *entry, struct growth growth)
 {
     const uint64_t needed = growth.added > growth.allocated ? growth.added : growth.allocated;
-    const uint64_t limit = ctx->config->maxmemory_bytes;
-    if (!limit || ctx->obeys || needed <= UNCHECKED_BYTES) return true;
-    if (ctx->config->maxmemory_policy == CONFIG_POLICY_NOEVICTION ? needed <= command_memory_room(ctx)
-                                                                  : bytes_of(entry) + growth.added <= limit)
-        return true;
+    if (command_may_grow(ctx, needed, bytes_of(entry) + growth.added)) return true;
     reply_errorf(ctx->reply, "OOM the Bloom filter needs %llu more bytes, which 'maxmemory' does not allow",
                  (unsigned long long)needed);
     return false;
@@ -113,17 +108,24 @@ static struct bloom_shape default_shape(const struct config *config)
                                 .options = BLOOM_MURMUR | BLOOM_UNROUNDED};
 }
 
+/* From the options of a command. False: it is too large. */
+static bool compute_first_shape(struct bloom_shape *shape)
+{
+    if (!shape->expansion) shape->options |= BLOOM_NONSCALING;
+    if (shape->options & BLOOM_MURMUR) {
+        if (shape->error > ERROR_RATE_MAX) shape->error = ERROR_RATE_MAX;
+        if (!(shape->options & BLOOM_NONSCALING))
+            shape->error /= 2; /* all later layers share the other half */
+    }
+    return bloom_shape_compute(shape);
+}
+
 /* Reserves memory for so many items, and creates the filter if it is absent. False: it has replied. */
 static bool prepare(struct command_context *ctx, struct entry *entry, struct bloom_shape shape,
                     uint64_t items)
 {
     if (entry->item) return reserve(ctx, entry, growth_for(ctx, entry, shape, items));
-    if (!shape.expansion) shape.options |= BLOOM_NONSCALING;
-    if (shape.options & BLOOM_MURMUR) {
-        if (shape.error > ERROR_RATE_MAX) shape.error = ERROR_RATE_MAX;
-        if (!(shape.options & BLOOM_NONSCALING)) shape.error /= 2; /* all later layers share the other half */
-    }
-    if (!bloom_shape_compute(&shape))
+    if (!compute_first_shape(&shape))
         return refuse(ctx, "ERR could not create filter: a layer may have at most 2 GiB");
     if (!reserve(ctx, entry, growth_for(ctx, entry, shape, items))) return false;
     CHECK(bloom_mutate_insert(bloom_target_of(entry), (struct bloom_record){.kind = BLOOM_MERGED}, &shape));
@@ -288,33 +290,62 @@ static bool parse_insert_option(struct command_context *ctx, int at, struct bloo
     return true;
 }
 
-void cmd_bf_insert(struct command_context *ctx)
+struct insertion {
+    struct bloom_shape shape;
+    bool may_create;
+    int first; /* item */
+};
+
+/* False: it has replied. */
+static bool parse_insert(struct command_context *ctx, struct insertion *insertion)
 {
-    struct bloom_shape shape = default_shape(ctx->config);
-    struct entry entry;
-    bool may_create = true;
+    struct bloom_shape *shape = &insertion->shape;
     int at = 2;
+    *insertion = (struct insertion){default_shape(ctx->config), .may_create = true};
     for (; at < ctx->argc && !command_arg_is(ctx, at, "ITEMS"); at++) {
         if (command_arg_is(ctx, at, "NOCREATE"))
-            may_create = false;
+            insertion->may_create = false;
         else if (command_arg_is(ctx, at, "NONSCALING"))
-            shape.options |= BLOOM_NONSCALING;
+            shape->options |= BLOOM_NONSCALING;
         else if (at + 1 == ctx->argc)
             break;
-        else if (!parse_insert_option(ctx, at++, &shape))
-            return;
+        else if (!parse_insert_option(ctx, at++, shape))
+            return false;
     }
-    const bool has_seed = shape.options & BLOOM_SIPHASH;
-    if (at + 1 == ctx->argc || (at == ctx->argc && !has_seed))
+    const bool has_seed = shape->options & BLOOM_SIPHASH;
+    if (at + 1 == ctx->argc || (at == ctx->argc && !has_seed)) {
         command_error_arity(ctx);
-    else if (!has_seed && shape.tightening != 0.5 && !ctx->obeys)
-        refuse(ctx, "ERR TIGHTENING needs SEED");
-    else if (!command_open_typed(ctx, 1, ITEM_BLOOM, &entry))
-        return;
-    else if (!entry.item && !may_create)
-        refuse(ctx, "ERR not found");
+        return false;
+    }
+    insertion->first = at + (at < ctx->argc);
+    return has_seed || shape->tightening == 0.5 || ctx->obeys || refuse(ctx, "ERR TIGHTENING needs SEED");
+}
+
+void cmd_bf_insert(struct command_context *ctx)
+{
+    struct insertion insertion;
+    struct entry entry;
+    if (!parse_insert(ctx, &insertion) || !command_open_typed(ctx, 1, ITEM_BLOOM, &entry)) return;
+    if (entry.item || insertion.may_create)
+        add_items(ctx, &entry, insertion.shape, insertion.first);
     else
-        add_items(ctx, &entry, shape, at + (at < ctx->argc));
+        refuse(ctx, "ERR not found");
+}
+
+uint64_t cmd_bf_allocated_bytes(const struct command_context *ctx, const struct entry *entry)
+{
+    struct insertion insertion = {default_shape(ctx->config), .may_create = true, .first = 2};
+    struct command_context mute = *ctx;
+    struct reply errors;
+    reply_init(&errors, 2);
+    mute.reply = &errors;
+    const bool is_valid = ctx->command->handler != cmd_bf_insert || parse_insert(&mute, &insertion);
+    reply_free(&errors);
+    if (!is_valid || (!entry->item && (!insertion.may_create || !compute_first_shape(&insertion.shape))))
+        return 0;
+    const struct growth growth =
+        growth_for(ctx, entry, insertion.shape, (uint64_t)(ctx->argc - insertion.first));
+    return command_may_grow(ctx, growth.added, bytes_of(entry) + growth.added) ? growth.allocated : 0;
 }
 
 /* ---- BF.LOADCHUNK ---- */

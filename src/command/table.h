@@ -58,7 +58,7 @@ enum command_flag {
     COMMAND_LOOKS = 1u << 25,         /* looks at keys without using them: eviction does not see it */
     COMMAND_TOUCHES = 1u << 26,       /* uses them, also for a client in CLIENT NO-TOUCH mode */
     COMMAND_SUBSCRIBER = 1u << 27,    /* all that a RESP2 client who listens may say */
-    COMMAND_COPIES = 1u << 28,        /* a whole value, perhaps in steps: command_carry() */
+    COMMAND_COPIES = 1u << 28,        /* it may need far more memory than its request: shard/headroom.h */
     COMMAND_UNMERGED = 1u << 29,      /* refused while other nodes take writes, too */
     COMMAND_CLAIMS = 1u << 30,        /* gives something to one client only, which holds on one node only */
 };

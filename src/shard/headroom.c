@@ -2,14 +2,14 @@
 #include "shard/headroom.h"
 
 #include "base/shares.h"
-#include "command/key/footprint.h"
 #include "shard/internal.h"
 #include "shard/take.h"
 #include "store/mutate/carry.h"
 
-#define STALL_US   2000000    /* without progress: locks or pins keep what seemed evictable */
-#define LINK_BYTES (8U << 20) /* that links and earlier frames may have left in the heap */
-#define FREE_WORK  4096
+#define STALL_US        2000000    /* without progress: locks or pins keep what seemed evictable */
+#define LINK_BYTES      (8U << 20) /* that links and earlier frames may have left in the heap */
+#define FREE_WORK       4096
+#define UNCHECKED_BYTES (64U << 10) /* by which a command may pass maxmemory, as any write may */
 
 static int64_t exempt_bytes(const struct shard *shard)
 {
@@ -180,6 +180,16 @@ bool headroom_admit(struct command_context *ctx)
                  "OOM '%s' needs %llu bytes for copies of the value, %lld more than 'maxmemory' allows",
                  ctx->command->name, (unsigned long long)needed, (long long)missing);
     return false;
+}
+
+bool command_may_grow(const struct command_context *ctx, uint64_t bytes, uint64_t value_bytes)
+{
+    const uint64_t limit = ctx->config->maxmemory_bytes;
+    if (!limit || ctx->obeys || bytes <= UNCHECKED_BYTES) return true;
+    if (ctx->config->maxmemory_policy != CONFIG_POLICY_NOEVICTION) return value_bytes <= limit;
+    if (!ctx->shard) return bytes <= limit;
+    const int64_t claimed = ctx->env->carry ? carry_claim(ctx->env->carry)->bytes : 0;
+    return (int64_t)bytes <= claimed - memory_excess(ctx->shard);
 }
 
 void headroom_release(struct shard *shard, struct session *session)

@@ -1,17 +1,25 @@
-/* Keeps the process within its bound on memory while a command handles a large value whole.
+/* Keeps the process within its bound on memory while a command handles a large value or request.
  *
  * Such a command (command/key/footprint.h) may use a part of the headroom above maxmemory. If it needs more,
  * it waits with its partitions locked, so that its own keys stay, and *claims* memory step by step. A claim
  * counts as used, so ordinary eviction frees it and other writers cannot take it. If eviction cannot free
- * enough, the command is refused if it may be, and else runs all the same. In a transaction or script it
- * cannot wait.
+ * enough, the command is refused if it may be, and else runs all the same. A transaction waits as
+ * a whole, for the size of its requests. The commands within it or within a script cannot wait.
  *
- * The claim is kept in session->carry. The first three functions are for MIGRATE or a command with
- * COMMAND_COPIES, whose partitions are locked. Tests: test/blackbox/memory/large_keys_test.py. */
+ * The claim is kept in session->carry. The functions with a `ctx` are for MIGRATE, EXEC or a command of
+ * headroom_concerns(), whose partitions are locked. Tests: test/blackbox/memory/large_keys_test.py. */
 #ifndef WEFT_SHARD_HEADROOM_H
 #define WEFT_SHARD_HEADROOM_H
 
-#include "command/command.h"
+#include "command/key/footprint.h"
+
+#define HEADROOM_LARGE_REQUEST (512U << 10) /* the copies of a smaller one always fit */
+
+static inline bool headroom_concerns(const struct command *command, const struct slice *argv, int argc)
+{
+    return command->flags & COMMAND_COPIES ||
+           (command->flags & COMMAND_DENYOOM && footprint_request_bytes(argv, argc) > HEADROOM_LARGE_REQUEST);
+}
 
 uint64_t headroom_needed_bytes(const struct command_context *ctx); /* 0: too few to matter */
 

@@ -24,7 +24,6 @@
 #include "base/mark.h"
 #include "base/mutant.h"
 #include "base/shares.h"
-#include "command/memory_room.h"
 #include "store/hidden.h"
 #include "store/home.h"
 #include "store/usage.h"
@@ -275,13 +274,6 @@ static bool home_makes_room(const struct shard *shard)
 static int64_t used_bytes(const struct shard *shard)
 {
     return (int64_t)shard->config.maxmemory_bytes + memory_excess(shard);
-}
-
-uint64_t command_memory_room(const struct command_context *ctx)
-{
-    if (!ctx->shard) return ctx->config->maxmemory_bytes;
-    const int64_t excess = memory_excess(ctx->shard);
-    return excess < 0 ? -(uint64_t)excess : 0;
 }
 
 static bool falls_behind(const struct shard *shard)

@@ -3,6 +3,7 @@
  * All of them are parsed, hashed and prefetched before the first one runs (dispatch.c), so that their cache
  * and TLB misses overlap. Tests: test/blackbox/clients/wire_test.py, the simulator. */
 #include "shard/clients/console.h"
+#include "shard/headroom.h"
 #include "shard/clients/direct_input.h"
 #include "shard/dispatch/detours.h"
 #include "shard/hooks.h"
@@ -181,6 +182,7 @@ static bool parse_session(struct shard *shard, struct round *round, struct sessi
         const struct slice *argv = shard->args.items + args_at;
         request->command = resolve(shard, round, request, argv);
         if (LIKELY(request->command != NULL)) stage(shard, round, request, argv);
+        if (UNLIKELY(consumed > HEADROOM_LARGE_REQUEST)) request->is_plain = false;
     }
     return true;
 }

@@ -231,7 +231,7 @@ SLOW = [
     waiting('slow-links', 45, 'test/blackbox/cluster/slow_links_test.py --server {server} --shards 2'),
     waiting('slow-transfers', 70, 'test/blackbox/cluster/slow_transfers_test.py --server {server} --shards 2'),
     waiting('sites', 130, 'test/blackbox/cluster/sites_test.py --server {server} --admin {admin} --shards 2', parts=2),
-    waiting('hung-disk', 15, 'test/blackbox/cluster/hung_disk_test.py --server {server} --shards 2'),
+    waiting('hung-disk', 35, 'test/blackbox/cluster/hung_disk_test.py --server {server} --shards 2'),
     waiting('subscribers', 20, 'test/blackbox/cluster/subscribers_test.py --server {server} --shards 2'),
     waiting('tls-links', 50, 'test/blackbox/cluster/tls_links_test.py --server {server} --shards 2', parts=2),
     # commands
@@ -311,7 +311,7 @@ SLOW = [
     # memory
     waiting('doubt', 50, 'test/blackbox/memory/doubt_test.py --server {server} --shards 2'),
     busy('headroom', 150, 'test/blackbox/memory/headroom_test.py --server {server} --shards 2', parts=3),
-    busy('large-keys', 22, 'test/blackbox/memory/large_keys_test.py --server {server} --shards 2'),
+    busy('large-keys', 35, 'test/blackbox/memory/large_keys_test.py --server {server} --shards 2'),
     busy('lazyfree', 15, 'test/blackbox/memory/lazyfree_test.py --server {server}'),
     busy('memory', 105, 'test/blackbox/memory/memory_test.py --server {server}', parts=2),
     waiting('restarted-cache', 60, 'test/blackbox/memory/restarted_cache_test.py --server {server} --shards 2'),

@@ -1,6 +1,7 @@
 /* See footprint.h. */
 #include "command/key/footprint.h"
 
+#include "session/session.h"
 #include "store/keyspace.h"
 #include "store/rdb/rdb_long_string.h"
 #include "store/rdb/rdb_module.h"
@@ -95,32 +96,59 @@ static struct footprint of_dumps(const struct command_context *ctx)
     return footprint;
 }
 
-/* JSON.SET of the root, with an NX or XX that fails. */
+/* A SET, or a JSON.SET of the root, with an NX or XX that fails. */
 static bool is_ruled_out(const struct command_context *ctx)
 {
     struct entry entry;
-    if (ctx->argc < 5 || strcmp(ctx->command->name, "json.set") != 0) return false;
-    const bool exists = peek(ctx, ctx->argv[1], ctx->db, &entry);
-    if (!exists) return command_arg_is(ctx, 4, "XX");
-    return command_arg_is(ctx, 4, "NX") && (command_arg_is(ctx, 2, "$") || command_arg_is(ctx, 2, "."));
+    const bool is_json = strcmp(ctx->command->name, "json.set") == 0;
+    if (ctx->command->handler == cmd_setnx) return peek(ctx, ctx->argv[1], ctx->db, &entry);
+    if (!is_json && ctx->command->handler != cmd_set) return false;
+    const bool is_whole = !is_json || command_arg_is(ctx, 2, "$") || command_arg_is(ctx, 2, ".");
+    for (int i = is_json ? 4 : 3; i < ctx->argc; i++) {
+        if (command_arg_is(ctx, i, "XX")) return !peek(ctx, ctx->argv[1], ctx->db, &entry);
+        if (command_arg_is(ctx, i, "NX")) return is_whole && peek(ctx, ctx->argv[1], ctx->db, &entry);
+    }
+    return false;
 }
 
 static struct footprint of_request(const struct command_context *ctx)
 {
-    uint64_t bytes = 0;
-    if (is_ruled_out(ctx)) return (struct footprint){0};
-    for (int i = 1; i < ctx->argc; i++) bytes += ctx->argv[i].len;
-    /* A cache does not refuse a SET for its size, and in a transaction it cannot make room first. */
+    const uint64_t bytes = is_ruled_out(ctx) ? 0 : footprint_request_bytes(ctx->argv, ctx->argc);
+    if (!(ctx->command->categories & COMMAND_CATEGORY_JSON)) return (struct footprint){bytes, bytes, false};
+    /* A cache does not refuse a SET for its size, and within a transaction it cannot make room first. */
     const bool evicts = ctx->config->maxmemory_policy != CONFIG_POLICY_NOEVICTION;
     return (struct footprint){bytes + bytes / 8, bytes, .may_be_refused = !(ctx->in_multi && evicts)};
 }
 
+static struct footprint of_transaction(const struct session_multi *multi)
+{
+    uint64_t bytes = 0;
+    for (const struct session_queued *each = multi->items; each < multi->items + multi->count; each++)
+        if (!each->is_answered && each->command->flags & COMMAND_DENYOOM)
+            bytes += footprint_request_bytes(each->argv, each->argc);
+    return (struct footprint){bytes, bytes, false};
+}
+
+static struct footprint of_items(const struct command_context *ctx)
+{
+    struct entry entry;
+    struct footprint footprint = of_request(ctx);
+    const bool exists = peek(ctx, ctx->argv[1], ctx->db, &entry);
+    if (exists && item_type(entry.item) != ITEM_BLOOM) return (struct footprint){0};
+    if (!exists) entry.item = NULL;
+    footprint.allocated_bytes = cmd_bf_allocated_bytes(ctx, &entry);
+    return footprint;
+}
+
 struct footprint command_footprint(const struct command_context *ctx)
 {
+    const struct command *command = ctx->command;
     struct entry from;
-    if (ctx->command->categories & COMMAND_CATEGORY_JSON) return of_request(ctx);
-    if (ctx->command->handler == cmd_restore) return of_restore(ctx);
-    const bool is_migrate = !(ctx->command->flags & COMMAND_COPIES);
-    if (is_migrate || ctx->command->handler == cmd_dump) return of_dumps(ctx);
+    if (command->handler == cmd_exec) return of_transaction(&ctx->session->multi);
+    if (command->handler == cmd_restore) return of_restore(ctx);
+    if (command->handler == cmd_migrate || command->handler == cmd_dump) return of_dumps(ctx);
+    if (command->handler == cmd_bf_madd || command->handler == cmd_bf_insert) return of_items(ctx);
+    if (command->categories & COMMAND_CATEGORY_JSON || !(command->flags & COMMAND_COPIES))
+        return of_request(ctx);
     return peek(ctx, ctx->argv[1], ctx->db, &from) ? of_copy(ctx, &from) : (struct footprint){0};
 }

@@ -1,4 +1,4 @@
-/* Estimates the memory that a command needs at once for a whole value.
+/* Estimates the memory that a command needs at once.
  * Tests: test/blackbox/memory/large_keys_test.py. */
 #ifndef WEFT_COMMAND_KEY_FOOTPRINT_H
 #define WEFT_COMMAND_KEY_FOOTPRINT_H
@@ -11,8 +11,21 @@ struct footprint {
     bool may_be_refused;      /* not for the core types: programs rely on Redis, which never does that */
 };
 
-/* For MIGRATE or a command with COMMAND_COPIES, whose partitions are locked. It changes nothing. */
+/* For a write, DUMP, MIGRATE or EXEC, whose partitions are locked. It changes nothing. */
 struct footprint command_footprint(const struct command_context *ctx);
+
+static inline uint64_t footprint_request_bytes(const struct slice *argv, int argc)
+{
+    uint64_t bytes = 0;
+    for (int i = 1; i < argc; i++) bytes += argv[i].len;
+    return bytes;
+}
+
+/* shard/headroom.c: may a command reserve so much more for a value that has `value_bytes` afterwards? */
+bool command_may_grow(const struct command_context *ctx, uint64_t bytes, uint64_t value_bytes);
+
+/* bloom/write_commands.c: what BF.MADD or BF.INSERT allocates at most. `entry` may be absent. */
+uint64_t cmd_bf_allocated_bytes(const struct command_context *ctx, const struct entry *entry);
 
 /* key.c: the target of COPY, MOVE, RENAME or RENAMENX. False: it is another command, or invalid. */
 struct copy_target {

@@ -39,10 +39,10 @@ static __attribute__((noinline)) enum stage lock_partition(struct shard *shard, 
 
 /* A large value that is to be copied comes to its new place in steps, and others are served in between; but
  * the partitions stay held. */
-static enum stage carry(struct shard *shard, struct session *session)
+static enum stage carry(struct shard *shard, struct session *session, bool may_need_room)
 {
     struct command_context *ctx = &shard->ctx;
-    if (ctx->command->flags & COMMAND_COPIES && !headroom_prepare(ctx))
+    if (may_need_room && !headroom_prepare(ctx))
         return stage_wait(session, &shard->turn_waiters, SESSION_WAITS_TURN);
     if (!session->carry) return STAGE_DONE;
     meter_start(shard);
@@ -100,11 +100,11 @@ enum stage lock_several(struct shard *shard, struct session *session, const stru
     wanted = bitmap_or(wanted, session->also);
     if (request->command->flags & COMMAND_ENDS_WATCH) session_watch_partitions(session, &wanted);
     int only = bitmap_only(&wanted);
-    bool copies = request->command->flags & COMMAND_COPIES;
+    const bool may_need_room = headroom_concerns(request->command, argv, (int)request->argc);
     const bool may_be_home =
         shard->ctx.home_keys &&
         home_use_of_call(shard->ctx.home_keys, request->command, argv, (int)request->argc) & HOME_NEEDED;
-    if (only >= 0 && has_names && !session->gathers_since_us && !copies && !may_be_home) {
+    if (only >= 0 && has_names && !session->gathers_since_us && !may_need_room && !may_be_home) {
         shard->ctx.window = has_window ? &window : NULL;
         const enum stage result = lock_partition(shard, session, request, argv, (uint16_t)only);
         shard->ctx.window = NULL;
@@ -118,7 +118,7 @@ enum stage lock_several(struct shard *shard, struct session *session, const stru
     if (has_missed_home(shard, session, request, argv)) return route_again(shard, session);
     if (offer_waits_delay(shard, request)) return STAGE_WAITS;
     dispatch_context(shard, session, request->command, argv, (int)request->argc);
-    if (carry(shard, session) == STAGE_WAITS) return STAGE_WAITS;
+    if (carry(shard, session, may_need_room) == STAGE_WAITS) return STAGE_WAITS;
     shard->env.carry = session->carry;
     shard->ctx.window = has_window ? &window : NULL;
     run_command(shard, session);
@@ -172,11 +172,17 @@ enum stage lock_for_session(struct shard *shard, struct session *session, const 
     if (runs_queue && session->in_multi && !session->multi.dirty)
         exec_partitions(shard, session, argv, (int)request->argc, &wanted);
     /* An EXEC that goes on has them all; what its commands would need by now may be more (SELECT, SCAN). */
-    if (ends_watch && !session->multi.running && !wait_take(shard, session, &wanted)) return STAGE_WAITS;
+    if (ends_watch && !session->multi.running && !session->carry && !wait_take(shard, session, &wanted))
+        return STAGE_WAITS;
     if (has_missed_home(shard, session, request, argv)) return route_again(shard, session);
     if (offer_waits_delay(shard, request)) return STAGE_WAITS;
     dispatch_context(shard, session, request->command, argv, (int)request->argc);
     if (runs_queue && session->in_multi) {
+        const bool may_need_room =
+            session->multi.bytes > HEADROOM_LARGE_REQUEST && !session->multi.running && !session->multi.dirty;
+        if (UNLIKELY(may_need_room) && !headroom_prepare(&shard->ctx))
+            return stage_wait(session, &shard->turn_waiters, SESSION_WAITS_TURN);
+        headroom_release(shard, session); /* its commands must not count the claim as used */
         if (!exec_run(shard, session, argv, (int)request->argc)) return STAGE_WAITS;
     } else {
         run_command(shard, session);

@@ -37,7 +37,9 @@ __attribute__((always_inline)) static inline enum stage lock_one(struct shard *s
         ctx->key.db = session->db;
         ctx->partition = taken;
     }
-    if (UNLIKELY(request->command->flags & COMMAND_COPIES) && headroom_needed_bytes(ctx)) {
+    const bool may_need_room = is_fast ? request->command->flags & COMMAND_COPIES
+                                       : headroom_concerns(request->command, argv, (int)request->argc);
+    if (UNLIKELY(may_need_room) && headroom_needed_bytes(ctx)) {
         take_leave(shard, taken);
         return lock_several(shard, session, request, argv); /* which can wait with the lock */
     }

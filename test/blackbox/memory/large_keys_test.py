@@ -201,6 +201,44 @@ def a_full_cache_evicts_first_for_the_core_types(t):
 
 
 @suite.test
+def a_full_cache_evicts_first_for_any_large_write(t):
+    value = NOISE * 18
+    for commands in ([('SET', 'large', value)], [('HSET', 'large', *(x for i in range(18) for x in (i, NOISE)))],
+                     [('MULTI',), *[('RPUSH', 'large', NOISE[:MB // 4])] * 72, ('EXEC',)],
+                     [('BF.INSERT', 'large', 'CAPACITY', 40 * 10 ** 6, 'ITEMS', *range(10000))]):
+        server = t.start([*LIMIT, *EVICTS, '--appendonly', 'yes', '--auto-aof-rewrite-percentage', 0])
+        c = server.conn(timeout=300)
+        fill(c, 78)
+        c('WAITAOF', 1, 0, 0)
+        true(all(kind != '-' for kind, _ in c.pipeline(commands)), commands[0][0])
+        equal(c('EXISTS', 'large'), 1)
+        check_peak(server, commands[0][0] + ' in a full cache', limit_mb=LIMIT_MB)
+        server.stop()
+
+
+@suite.test
+def a_full_member_evicts_first_for_home_keys_and_when_cut_off(t):
+    for key in 'h:large', 'large':
+        with homed(t, 3, *LIMIT, *EVICTS) as cluster:
+            home = cluster.nodes[wait_home(cluster)]
+            c = home.conn(timeout=300)
+            fill(c, 78)
+            if key == 'large':
+                cluster.network.isolate(wait_home(cluster))
+            equal([c('SET', key, NOISE * 16), c('STRLEN', key)], [b'OK', 16 * MB])
+            check_peak(home, 'SET %s on a full member' % key, LIMIT_MB // 4, LIMIT_MB)
+
+
+@suite.test
+def a_write_that_its_condition_rules_out_evicts_nothing_for_copies(t):
+    c = t.start([*LIMIT, *EVICTS, '--appendonly', 'yes']).conn(timeout=300)
+    fill(c, 80)
+    before = c('DBSIZE')
+    equal(c('SET', 'catalog', NOISE * 14, 'XX'), None)
+    true(c('DBSIZE') > before * 0.7, 'it has left %d of %d keys' % (c('DBSIZE'), before))
+
+
+@suite.test
 def a_cache_takes_a_large_document_as_it_takes_a_string(t):
     server = t.start([*LIMIT, *EVICTS, '--appendonly', 'yes'])
     c, text = server.conn(timeout=300), make_text(14)
