@@ -20,6 +20,7 @@
  * allowance plus its request. */
 #define JSON_ALLOWANCE_BYTES (UINT64_C(64) << 20)
 #define JSON_WORK_FACTOR     16
+#define JSON_ITEM_WORK_BYTES 8 /* what visiting a value is charged, beside its text */
 
 #define JSON_NO_KEY           "ERR could not perform this operation on a key that doesn't exist"
 #define JSON_NO_PATH          "ERR Path does not exist"
@@ -142,6 +143,16 @@ static inline uint32_t json_plan_count(const struct json_call *call)
 {
     return (uint32_t)(buffer_len(&call->edits) / sizeof(struct json_planned));
 }
+
+/* ---- format.c ---- */
+
+#define JSON_FORMAT_NEEDS_RESP3 "ERR FORMAT argument is not supported on RESP2"
+
+enum json_format { JSON_AS_TEXT, JSON_EXPAND_SCALARS, JSON_EXPAND };
+/* `text_name` is the command's word for JSON_AS_TEXT. */
+enum json_format json_arg_format(struct json_call *call, int at, const char *text_name);
+/* False: in that format the value is text, which the caller replies. */
+bool json_reply_expanded(struct json_call *call, struct json_node node, enum json_format format);
 
 /* ---- set.c ---- */
 

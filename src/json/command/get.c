@@ -6,6 +6,8 @@ struct printer {
     struct json_call *call;
     struct slice indent, newline, space;
     unsigned depth;
+    enum json_format format;
+    bool has_path; /* so far among the arguments */
 };
 
 static void put(void *context, struct slice piece)
@@ -98,8 +100,13 @@ static int next_path(struct printer *printer, int at)
     const struct command_context *ctx = printer->call->ctx;
     for (; at < ctx->argc; at++) {
         if (command_arg_is(ctx, at, "NOESCAPE")) continue;
-        if (command_arg_is(ctx, at, "FORMAT") && at + 1 < ctx->argc)
-            json_fail(printer->call, "ERR the FORMAT option is not supported");
+        if (command_arg_is(ctx, at, "FORMAT") && at + 1 < ctx->argc) {
+            /* In RESP2, RedisJSON ignores one that follows a path. */
+            if (ctx->reply->resp != 3 && !printer->has_path)
+                json_fail(printer->call, JSON_FORMAT_NEEDS_RESP3);
+            printer->format = json_arg_format(printer->call, ++at, "STRING");
+            continue;
+        }
         struct slice *option = command_arg_is(ctx, at, "INDENT")    ? &printer->indent
                                : command_arg_is(ctx, at, "NEWLINE") ? &printer->newline
                                : command_arg_is(ctx, at, "SPACE")   ? &printer->space
@@ -110,7 +117,42 @@ static int next_path(struct printer *printer, int at)
         else
             json_fail_arity(printer->call);
     }
+    printer->has_path = true;
     return at;
+}
+
+static void reply_expanded_matches(struct printer *printer)
+{
+    struct json_call *call = printer->call;
+    struct reply *reply = call->ctx->reply;
+    if (!json_find(call)) return;
+    reply_array(reply, call->match_count);
+    JSON_EACH_MATCH(match, call) {
+        if (json_reply_expanded(call, match->node, printer->format)) continue;
+        const size_t header_at = reply_defer(reply, match->node.text.len), text_at = reply_len(reply);
+        print_value(printer, match->node);
+        json_close_bulk(reply, header_at, text_at);
+    }
+}
+
+/* Each path has its own budget, so many searches of a large document are limited here. */
+static void charge_search(struct json_call *call)
+{
+    if (!call->path.is_static) json_charge(call, call->input_bytes / JSON_WORK_FACTOR);
+}
+
+/* An array with the matches of each path. */
+static void reply_expanded_paths(struct printer *printer, size_t path_count)
+{
+    struct json_call *call = printer->call;
+    struct printer skipper = {.call = call};
+    reply_array(call->ctx->reply, path_count ? path_count : 1);
+    if (!path_count) reply_expanded_matches(printer);
+    for (int at = next_path(&skipper, 2); at < call->ctx->argc && json_arg_path(call, at);
+         at = next_path(&skipper, at + 1)) {
+        charge_search(call);
+        reply_expanded_matches(printer);
+    }
 }
 
 /* An object with a member for each distinct path. */
@@ -128,8 +170,7 @@ static void reply_paths(struct printer *printer, size_t path_count, bool is_lega
         size_t same = 0;
         while (same < count && !slice_equal(printed[same], ctx->argv[at])) same++;
         if (!json_charge(call, same) || same < count || !json_arg_path(call, at)) continue;
-        /* Each path has its own budget, so many searches of a large document are limited here. */
-        if (!call->path.is_static) json_charge(call, call->input_bytes / JSON_WORK_FACTOR);
+        charge_search(call);
         buffer_clear(&call->scratch);
         if (!json_quote(ctx->argv[at], &call->scratch)) json_fail(call, "ERR the path is not UTF-8");
         if (call->scratch.failed) json_fail_memory(call);
@@ -153,6 +194,8 @@ void cmd_json_get(struct command_context *ctx)
     if (!path_count) json_arg_path(&call, ctx->argc);
     if (!json_open(&call, 1) || !call.entry.item)
         reply_null(ctx->reply);
+    else if (printer.format != JSON_AS_TEXT && ctx->reply->resp == 3)
+        reply_expanded_paths(&printer, path_count);
     else if (path_count > 1)
         reply_paths(&printer, path_count, is_legacy);
     else if (json_find(&call))

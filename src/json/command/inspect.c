@@ -2,8 +2,6 @@
  * Tests: test/blackbox/commands/json_test.py. */
 #include "json/command/call.h"
 
-#define ITEM_WORK_BYTES 8 /* what visiting a value is charged, beside its text */
-
 /* RedisJSON's commands differ in what is an error. NULL stands for a null reply. */
 struct query {
     json_action *action;
@@ -131,7 +129,7 @@ static void reply_tree(struct json_call *call, const struct json_match *match, c
     reply_array(reply, 1 + (uint64_t)json_node_count(node) * (kind == JSON_OBJECT ? 2 : 1));
     reply_status(reply, kind == JSON_OBJECT ? "{" : "[");
     for (json_iter_begin(&iter, node, 0);
-         json_charge(call, ITEM_WORK_BYTES) && json_iter_next(&iter, &child);) {
+         json_charge(call, JSON_ITEM_WORK_BYTES) && json_iter_next(&iter, &child);) {
         if (kind == JSON_OBJECT) reply_bulk_slice(reply, json_bytes_of(call, json_node_of_text(child.name)));
         reply_tree(call, &(struct json_match){.node = child.node}, NULL);
     }
@@ -153,7 +151,7 @@ struct search {
 static bool is_equal(struct json_call *call, struct json_node stored, struct json_node wanted)
 {
     const enum json_kind kind = json_node_kind(wanted);
-    if (!json_charge(call, ITEM_WORK_BYTES) || json_node_kind(stored) != kind) return false;
+    if (!json_charge(call, JSON_ITEM_WORK_BYTES) || json_node_kind(stored) != kind) return false;
     if (!json_kind_is_container(kind)) return slice_equal(json_text_of(call, stored), wanted.text);
     if (!stored.group && stored.text.len != wanted.text.len) return false;
     struct json_iter ours, theirs;

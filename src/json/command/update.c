@@ -213,9 +213,10 @@ void cmd_json_strappend(struct command_context *ctx)
 /* ---- arrays ---- */
 
 /* For a command that moves elements. */
-static bool find_arrays(struct json_call *call)
+static bool find_arrays(struct json_call *call, int path_at)
 {
-    return json_find_targets(call, 2) && (!json_obeys_redis(call) || json_refuse_overlap(call, JSON_NESTED));
+    return json_find_targets(call, path_at) &&
+           (!json_obeys_redis(call) || json_refuse_overlap(call, JSON_NESTED));
 }
 
 struct insertion {
@@ -253,7 +254,7 @@ static void insert_values(struct command_context *ctx, bool appends)
         insertion.texts[insertion.count++] = value.text;
         if (value.depth > insertion.depth) insertion.depth = value.depth;
     }
-    if (appends ? json_find_targets(&call, 2) : find_arrays(&call))
+    if (appends ? json_find_targets(&call, 2) : find_arrays(&call, 2))
         update(&call, JSON_ARRAY, insert, &insertion);
     json_call_end(&call);
 }
@@ -268,28 +269,49 @@ void cmd_json_arrinsert(struct command_context *ctx)
     insert_values(ctx, false);
 }
 
+struct removal {
+    int64_t index;
+    enum json_format format;
+};
+
 static void pop(struct json_call *call, const struct json_match *match, const void *arguments)
 {
-    const uint32_t index = json_nearest_index(*(const int64_t *)arguments, json_node_count(match->node));
+    const struct removal *removal = arguments;
+    const uint32_t index = json_nearest_index(removal->index, json_node_count(match->node));
     struct json_child child;
     if (json_node_child(match->node, index, &child)) {
-        reply_bulk_slice(call->ctx->reply, json_text_of(call, child.node));
+        if (!json_reply_expanded(call, child.node, removal->format))
+            reply_bulk_slice(call->ctx->reply, json_text_of(call, child.node));
         json_plan_removal(call, match->location, index, 1);
     } else {
         reply_null(call->ctx->reply);
     }
 }
 
+/* With only a number behind it, FORMAT is a path. */
+static bool has_format(const struct command_context *ctx)
+{
+    return ctx->argc > 3 && command_arg_is(ctx, 2, "FORMAT") && !ctx->obeys_valkey &&
+           !number_parse_i64(ctx->argv[3].ptr, ctx->argv[3].len, &(int64_t){0});
+}
+
 void cmd_json_arrpop(struct command_context *ctx)
 {
     struct json_call call;
-    int64_t index = -1;
-    json_call_begin(&call, ctx, 4);
+    struct removal removal = {.index = -1};
+    const int path_at = has_format(ctx) ? 4 : 2, index_at = path_at + 1;
+    json_call_begin(&call, ctx, index_at + 1);
+    if (path_at > 2) removal.format = json_arg_format(&call, 3, "STRINGS");
+    if (path_at > 2 && ctx->reply->resp != 3 && !ctx->obeys) json_fail(&call, JSON_FORMAT_NEEDS_RESP3);
     /* RedisJSON takes a malformed index for the default. */
     const bool skips_index =
-        ctx->obeys && ctx->argc > 3 && !number_parse_i64(ctx->argv[3].ptr, ctx->argv[3].len, &(int64_t){0});
-    if ((skips_index || json_arg_int(&call, 3, &index)) && find_arrays(&call))
-        update(&call, JSON_ARRAY, pop, &index);
+        ctx->obeys && ctx->argc > index_at &&
+        !number_parse_i64(ctx->argv[index_at].ptr, ctx->argv[index_at].len, &(int64_t){0});
+    if ((skips_index || json_arg_int(&call, index_at, &removal.index)) && find_arrays(&call, path_at)) {
+        if (call.path.is_legacy && removal.format != JSON_AS_TEXT)
+            json_fail(&call, "ERR Legacy paths are supported only with FORMAT STRINGS");
+        update(&call, JSON_ARRAY, pop, &removal);
+    }
     json_call_end(&call);
 }
 
@@ -311,7 +333,7 @@ void cmd_json_arrtrim(struct command_context *ctx)
     struct json_call call;
     int64_t range[2];
     json_call_begin(&call, ctx, 0);
-    if (json_arg_int(&call, 3, &range[0]) && json_arg_int(&call, 4, &range[1]) && find_arrays(&call))
+    if (json_arg_int(&call, 3, &range[0]) && json_arg_int(&call, 4, &range[1]) && find_arrays(&call, 2))
         update(&call, JSON_ARRAY, trim, range);
     json_call_end(&call);
 }

@@ -83,6 +83,16 @@ def replies_in_both_protocols(t):
 
 
 @suite.test
+def expand_replies_maps_and_booleans(t):
+    with t.server.conn() as c:
+        c('HELLO', 3)
+        c('JSON.SET', 'k', '$', '[{"a\\n":[true,"\\u00e9"]}]')
+        value = ('%', (('$', b'a\n'), ('*', (('#', True), ('$', 'é'.encode())))))
+        equal(c.call('JSON.GET', 'k', 'FORMAT', 'EXPAND', '$[0]'), ('*', (('*', (value,)),)))
+        equal(c.call('JSON.ARRPOP', 'k', 'FORMAT', 'EXPAND', '$'), ('*', (value,)))
+
+
+@suite.test
 def a_member_replies_the_same_and_its_peer_follows(t):
     with Cluster(t, 2) as cluster, cluster.nodes[2].conn() as peer:
         def compare(c):

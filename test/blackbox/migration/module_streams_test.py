@@ -26,6 +26,7 @@ OF_REDIS = [
     ('{"a":1,"b":2}', ['JSON.DEL K $.a $.b'], '{"b":2}'),
     ('{"s":"x"}', ['JSON.STRAPPEND K $.s "y" "z"'], '{"s":"xy"}'),
     ('[1,2,3]', ['JSON.ARRPOP K $ first'], '[1,2]'),
+    ('[1,2,3]', ['JSON.ARRPOP K FORMAT EXPAND $ 0'], '[2,3]'),
     ('{"s":"x","b":true,"n":1.5}', ['JSON.CLEAR K $.*'], '{"s":"x","b":true,"n":0}'),
     ('[{"id":1},{"s":"open"}]', ['JSON.DEL K $[?(@.s!="open")]'], '[{"s":"open"}]'),
     ('[{"s":0,"by":0}]', ['JSON.MSET K $[?(@.s==0)].s 1 K $[?(@.s==0)].by 7'], '[{"s":1,"by":7}]'),
