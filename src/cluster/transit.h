@@ -135,7 +135,8 @@ bool transit_uses(const struct cluster_link *link); /* of the links to its node 
 /* A batch of the session has come over such a link. Returns the session's ID, or 0 if it is too early. */
 uint64_t transit_count_batch(struct cluster_link *link, bool is_large, size_t len);
 void transit_note_use(struct cluster_thread *t); /* from now on, all shards are told of links that change */
-void transit_give_up(struct cluster_thread *t, unsigned node); /* its session, if that is suspended */
+/* Ends its session if that is suspended, or will be before the peer has confirmed what was sent so far. */
+void transit_give_up(struct cluster_thread *t, unsigned node);
 uint64_t transit_suspended_nodes(const struct cluster_thread *t);
 /* A node may not notice a reset. So a greeting names the last link that its sender has lost. */
 void transit_greet(struct cluster_link *link);

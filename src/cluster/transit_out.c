@@ -25,6 +25,7 @@ struct transit_peer {
     int64_t suspended_us; /* monotonic; 0: the session is open, or there is none */
     bool awaits_position; /* the peer's LINK_RESUME on the chosen link */
     size_t unacked_batches, unacked_bytes;
+    uint64_t given_up[RESUME_CHANNELS]; /* so many sent batches are not worth a wait for the next link */
 };
 
 struct transit_peers {
@@ -105,6 +106,7 @@ static void replace_session(struct cluster_thread *t, unsigned node, const struc
 {
     struct transit_peer *peer = &t->transit_peers->of[node];
     resume_end(&peer->resume);
+    memset(peer->given_up, 0, sizeof peer->given_up);
     peer->suspended_us = 0;
     peer->unacked_batches = peer->unacked_bytes = 0;
     if (link && link->protocol >= PROTOCOL_0_5) peer->resume.own.token = link_token(link);
@@ -122,8 +124,16 @@ static void end_session(struct cluster_thread *t, unsigned node)
 
 void transit_give_up(struct cluster_thread *t, unsigned node)
 {
-    if (t->transit_peers->of[node].suspended_us && !atomic_load(&t->shared->transit.links[node]))
-        end_session(t, node);
+    struct transit_peer *peer = &t->transit_peers->of[node];
+    memcpy(peer->given_up, peer->resume.sent, sizeof peer->given_up);
+    if (peer->suspended_us && !atomic_load(&t->shared->transit.links[node])) end_session(t, node);
+}
+
+static bool lacks_given_up(const struct transit_peer *peer)
+{
+    for (unsigned channel = 0; channel < RESUME_CHANNELS; channel++)
+        if (peer->resume.own.forgotten[channel] < peer->given_up[channel]) return true;
+    return false;
 }
 
 static void send_position(struct cluster_link *link, const struct resume_position *own)
@@ -226,7 +236,7 @@ static void drop_link(struct cluster_link *link)
             link_fail(other, CAUSE_NETWORK);
     atomic_store(&t->shared->transit.links[node], 0);
     if (!peer->awaits_position) peer->lost_link = link_token(link); /* else the peer may have refused it */
-    if (!link->was_reset || !peer->resume.own.token || t->stop_us) {
+    if (!link->was_reset || !peer->resume.own.token || t->stop_us || lacks_given_up(peer)) {
         replace_session(t, node, NULL);
         return;
     }
