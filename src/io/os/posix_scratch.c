@@ -33,8 +33,11 @@ static bool create_unnamed(struct posix_scratch *file)
 {
     char *path;
     mkdir(file->directory, 0755); /* a failure shows below */
-    if (asprintf(&path, "%s/scratch-XXXXXX", file->directory) < 0) path = NULL;
-    if (path) file->fd = mkostemp(path, O_CLOEXEC);
+    if (asprintf(&path, "%s/scratch-XXXXXX", file->directory) < 0) {
+        file->base.error = -ENOMEM;
+        return false;
+    }
+    file->fd = mkostemp(path, O_CLOEXEC);
     if (file->fd >= 0)
         unlink(path);
     else
