@@ -332,20 +332,23 @@ void cmd_bf_insert(struct command_context *ctx)
         refuse(ctx, "ERR not found");
 }
 
-uint64_t cmd_bf_allocated_bytes(const struct command_context *ctx, const struct entry *entry)
+uint64_t bloom_footprint_bytes(const struct command_context *ctx)
 {
     struct insertion insertion = {default_shape(ctx->config), .may_create = true, .first = 2};
     struct command_context mute = *ctx;
     struct reply errors;
+    struct entry entry;
     reply_init(&errors, 2);
     mute.reply = &errors;
     const bool is_valid = ctx->command->handler != cmd_bf_insert || parse_insert(&mute, &insertion);
     reply_free(&errors);
-    if (!is_valid || (!entry->item && (!insertion.may_create || !compute_first_shape(&insertion.shape))))
+    if (!footprint_peek(ctx, ctx->argv[1], ctx->db, &entry)) entry.item = NULL;
+    if (!is_valid || (entry.item ? item_type(entry.item) != ITEM_BLOOM
+                                 : !insertion.may_create || !compute_first_shape(&insertion.shape)))
         return 0;
     const struct growth growth =
-        growth_for(ctx, entry, insertion.shape, (uint64_t)(ctx->argc - insertion.first));
-    return command_may_grow(ctx, growth.added, bytes_of(entry) + growth.added) ? growth.allocated : 0;
+        growth_for(ctx, &entry, insertion.shape, (uint64_t)(ctx->argc - insertion.first));
+    return command_may_grow(ctx, growth.added, bytes_of(&entry) + growth.added) ? growth.allocated : 0;
 }
 
 /* ---- BF.LOADCHUNK ---- */

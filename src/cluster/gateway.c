@@ -4,7 +4,7 @@
 #include "base/mutant.h"
 
 #define SLOW_US     8000000  /* behind, after which a gateway gives up */
-#define RECALL_US   30000000 /* ... and after which the last one recalls those that have resigned */
+#define RECALL_US   30000000 /* that the last one serves before it can recall those that have resigned */
 #define LARGE_BYTES (1U << 20)
 
 bool gateway_expects_link(const struct cluster_link *link, const struct replog *log)
@@ -151,12 +151,14 @@ static void update_resigned(struct cluster_thread *t)
         if (can_feed(link) && t->status->state == MEMBERSHIP_SERVING)
             offered |= find_offered(link) & link->peer_linked & ~link->peer_condition.gateway.recalled;
     own->resigned &= offered & t->status->linked;
+    const uint64_t returned = own->notice.recalled & offered; /* they take over without a resignation */
     own->notice.recalled = 0;
     for (const struct cluster_link *link = t->links; link; link = link->next) {
         if (link->state != LINK_OPEN || !(t->distances.far & node_id_bit(link->log->node))) continue;
         const unsigned node = link->log->node;
         const uint64_t bit = node_id_bit(node);
-        if (own->resigned & bit || membership_route(t->membership, link->log->origin) != link->id) {
+        if ((own->resigned | returned) & bit ||
+            membership_route(t->membership, link->log->origin) != link->id) {
             own->since_us[node] = t->now_us;
         } else if (!(offered & bit)) {
             if (is_slow_gateway(link, RECALL_US)) own->notice.recalled |= bit;

@@ -9,8 +9,8 @@
  * failed. So after a split nobody has to guess whether the gateway is still dialling.
  *
  * A gateway that stays far behind a member, or whose neighbours all stay far behind it, *resigns*. It
- * declines that member, and follows it through the next gateway, for as long as that one keeps up. If the last
- * one is slow too, the whole line probably is. So it tries for longer before it *recalls* the others.
+ * declines that member, and follows it through the next gateway, for as long as that one keeps up. If the
+ * last one is slow too, the whole line probably is. So it tries for longer before it *recalls* the others.
  *
  * A repair from afar that has begun goes on, whoever the gateway is by then; of two, that of the higher ID.
  * The neighbours begin none until they have all that it has brought.

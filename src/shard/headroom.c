@@ -29,11 +29,35 @@ static unsigned count_buffers(const struct shard *shard)
     return shard->node->cluster ? sinks + 1 + shard->config.appendonly : sinks;
 }
 
+static uint64_t transaction_bytes(const struct shard *shard, const struct session *session)
+{
+    const struct session_multi *multi = &session->multi;
+    uint64_t bytes = 0;
+    if (session_watch_is_dirty(session, shard->node->partitions)) return 0;
+    for (const struct session_queued *each = multi->items; each < multi->items + multi->count; each++)
+        if (!each->is_answered && each->command->flags & COMMAND_DENYOOM)
+            bytes += footprint_request_bytes(each->argv, each->argc);
+    return bytes;
+}
+
+static struct footprint footprint_of(const struct command_context *ctx)
+{
+    const struct command *command = ctx->command;
+    if (command->handler == cmd_exec) {
+        const uint64_t bytes = transaction_bytes(ctx->shard, ctx->session);
+        return (struct footprint){bytes, bytes, false};
+    }
+    struct footprint footprint = command_footprint(ctx);
+    if (command->categories & COMMAND_CATEGORY_BLOOM && command->flags & COMMAND_COPIES)
+        footprint.allocated_bytes += bloom_footprint_bytes(ctx);
+    return footprint;
+}
+
 uint64_t headroom_needed_bytes(const struct command_context *ctx)
 {
     const struct shard *shard = ctx->shard;
     if (!is_bounded(shard) || ctx->obeys) return 0;
-    const struct footprint footprint = command_footprint(ctx);
+    const struct footprint footprint = footprint_of(ctx);
     const uint64_t bytes = footprint.allocated_bytes + count_buffers(shard) * footprint.recorded_bytes;
     return bytes > (uint64_t)exempt_bytes(shard) ? bytes : 0;
 }
@@ -175,7 +199,7 @@ bool headroom_admit(struct command_context *ctx)
 {
     const uint64_t needed = ctx->env->carry ? 0 : headroom_needed_bytes(ctx);
     const int64_t missing = needed ? missing_bytes(ctx->shard, (int64_t)needed) : 0;
-    if (missing <= 0 || !command_footprint(ctx).may_be_refused) return true;
+    if (missing <= 0 || !footprint_of(ctx).may_be_refused) return true;
     reply_errorf(ctx->reply,
                  "OOM '%s' needs %llu bytes for copies of the value, %lld more than 'maxmemory' allows",
                  ctx->command->name, (unsigned long long)needed, (long long)missing);

@@ -13,12 +13,10 @@
 
 #include "command/key/footprint.h"
 
-#define HEADROOM_LARGE_REQUEST (512U << 10) /* the copies of a smaller one always fit */
-
 static inline bool headroom_concerns(const struct command *command, const struct slice *argv, int argc)
 {
-    return command->flags & COMMAND_COPIES ||
-           (command->flags & COMMAND_DENYOOM && footprint_request_bytes(argv, argc) > HEADROOM_LARGE_REQUEST);
+    return command->flags & COMMAND_COPIES || (command->flags & COMMAND_DENYOOM &&
+                                               footprint_request_bytes(argv, argc) > FOOTPRINT_LARGE_REQUEST);
 }
 
 uint64_t headroom_needed_bytes(const struct command_context *ctx); /* 0: too few to matter */

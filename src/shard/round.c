@@ -182,7 +182,7 @@ static bool parse_session(struct shard *shard, struct round *round, struct sessi
         const struct slice *argv = shard->args.items + args_at;
         request->command = resolve(shard, round, request, argv);
         if (LIKELY(request->command != NULL)) stage(shard, round, request, argv);
-        if (UNLIKELY(consumed > HEADROOM_LARGE_REQUEST)) request->is_plain = false;
+        if (UNLIKELY(consumed > FOOTPRINT_LARGE_REQUEST)) request->is_plain = false;
     }
     return true;
 }

@@ -1,5 +1,5 @@
-/* The cluster thread's letters to shard 0, in order. The parts of a copy that wait in a file are read as shard
- * 0 makes room for them, and later letters wait behind them. See home.h. */
+/* The cluster thread's letters to shard 0, in order. The parts of a copy that wait in a file are read as
+ * shard 0 makes room for them, and later letters wait behind them. See home.h. */
 #include "cluster/home/internal.h"
 
 static void pass_on(struct cluster_thread *t, struct home_letter *letter)

@@ -1,7 +1,7 @@
 /* A follower collects a patch or copy here until it is complete (E4). The first MEMORY_BYTES stay in memory.
  * The rest goes into a scratch file, or stays in memory too if that cannot be written and `maxmemory` has
- * room. A HOME_COPY_FILE stands for such a part: `bytes_before` is its offset, `copy` its length and `node` its
- * checksum. The file goes with the last of these letters. See home.h. */
+ * room. A HOME_COPY_FILE stands for such a part: `bytes_before` is its offset, `copy` its length and `node`
+ * its checksum. The file goes with the last of these letters. See home.h. */
 #include "cluster/home/internal.h"
 
 #include "base/crc.h"

@@ -131,8 +131,8 @@ static inline size_t link_piece_bytes(const struct link_queues *queues)
     return LINK_PIECE_BYTES >> queues->halvings;
 }
 
-/* What is queued has to be sent. So frames and parcels are queued this much at a time, and the rest stays with
- * its owner, who can still drop it. */
+/* What is queued has to be sent. So frames and parcels are queued this much at a time, and the rest stays
+ * with its owner, who can still drop it. */
 static inline size_t link_batch_bytes(const struct link_queues *queues)
 {
     return 2 * link_piece_bytes(queues);

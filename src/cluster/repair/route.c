@@ -7,8 +7,8 @@
  *     LINK_PARCELS_RESUME     token u64 | received: the first word on a link
  *     LINK_PARCELS_RECEIVED   received
  *
- * Parcels wait in the route, up to PARCEL_CONGESTED_BYTES, until the link can send them. So the replies for an
- * exchange that its receiver cancels need not cross the line.
+ * Parcels wait in the route, up to PARCEL_CONGESTED_BYTES, until the link can send them. So the replies for
+ * an exchange that its receiver cancels need not cross the line.
  *
  * Tests: test/blackbox/cluster/slow_transfers_test.py, the simulator. */
 #include "cluster/internal.h"

@@ -4,8 +4,8 @@
  *
  *     LINK_REPAIRING   a bitmap of the partitions whose exchanges have begun since the last such message
  *
- * A causal node refreshes its exchanges until all are staged, so it names the partitions only then. It holds a
- * frame that lacks changes until a report has passed it (causal/frames.c).
+ * A causal node refreshes its exchanges until all are staged, so it names the partitions only then. It holds
+ * a frame that lacks changes until a report has passed it (causal/frames.c).
  *
  * Tests: sim/scenarios/mutants/overflow_crosses_once.txt, causal_overflow_crosses_once.txt. */
 #include "cluster/internal.h"

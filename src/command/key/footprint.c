@@ -1,13 +1,11 @@
 /* See footprint.h. */
 #include "command/key/footprint.h"
 
-#include "session/session.h"
 #include "store/keyspace.h"
 #include "store/rdb/rdb_long_string.h"
 #include "store/rdb/rdb_module.h"
 
-/* Neither deletes an expired key nor counts as an access. */
-static bool peek(const struct command_context *ctx, struct slice name, uint8_t db, struct entry *entry)
+bool footprint_peek(const struct command_context *ctx, struct slice name, uint8_t db, struct entry *entry)
 {
     const struct key key = {.name = name, .hash = key_hash(ctx->env, name), .db = db};
     const bool was_paused = ctx->env->expiry_paused;
@@ -42,7 +40,7 @@ static struct footprint of_copy(const struct command_context *ctx, const struct 
     struct copy_target target;
     struct entry to;
     if (!command_find_copy_target(ctx, &target) ||
-        (peek(ctx, target.name, target.db, &to) && (!target.replaces || to.item == from->item)))
+        (footprint_peek(ctx, target.name, target.db, &to) && (!target.replaces || to.item == from->item)))
         return (struct footprint){0};
     struct footprint footprint = of_storing(to.partition, item_type(from->item), entry_memory(from));
     const bool has_meta = from->partition->slab.has_meta;
@@ -75,7 +73,7 @@ static struct footprint of_restore(const struct command_context *ctx)
     struct entry to;
     bool replaces = false;
     for (int i = 4; i < ctx->argc; i++) replaces |= command_arg_is(ctx, i, "REPLACE");
-    if (peek(ctx, ctx->argv[1], ctx->db, &to) && !replaces) return (struct footprint){0};
+    if (footprint_peek(ctx, ctx->argv[1], ctx->db, &to) && !replaces) return (struct footprint){0};
     if (!rdb_module_open_dump(ctx->argv[3], &module, &fields) || !module.format)
         return of_storing(to.partition, ITEM_STRING, ctx->argv[3].len);
     return of_storing(to.partition, module.type, expanded_bytes(fields));
@@ -89,7 +87,7 @@ static struct footprint of_dumps(const struct command_context *ctx)
     command_keys(ctx->command, ctx->argv, (size_t)ctx->argc, &keys);
     for (const struct command_key_range *range = keys.range; range < keys.range + keys.range_count; range++)
         for (uint32_t i = 0; i < range->count; i++) {
-            if (!peek(ctx, ctx->argv[range->first + i * range->step], ctx->db, &entry)) continue;
+            if (!footprint_peek(ctx, ctx->argv[range->first + i * range->step], ctx->db, &entry)) continue;
             footprint.allocated_bytes += dump_bytes(&entry);
             footprint.may_be_refused |= is_of_module(item_type(entry.item));
         }
@@ -101,54 +99,56 @@ static bool is_ruled_out(const struct command_context *ctx)
 {
     struct entry entry;
     const bool is_json = strcmp(ctx->command->name, "json.set") == 0;
-    if (ctx->command->handler == cmd_setnx) return peek(ctx, ctx->argv[1], ctx->db, &entry);
+    if (ctx->command->handler == cmd_setnx) return footprint_peek(ctx, ctx->argv[1], ctx->db, &entry);
     if (!is_json && ctx->command->handler != cmd_set) return false;
     const bool is_whole = !is_json || command_arg_is(ctx, 2, "$") || command_arg_is(ctx, 2, ".");
     for (int i = is_json ? 4 : 3; i < ctx->argc; i++) {
-        if (command_arg_is(ctx, i, "XX")) return !peek(ctx, ctx->argv[1], ctx->db, &entry);
-        if (command_arg_is(ctx, i, "NX")) return is_whole && peek(ctx, ctx->argv[1], ctx->db, &entry);
+        if (command_arg_is(ctx, i, "XX")) return !footprint_peek(ctx, ctx->argv[1], ctx->db, &entry);
+        if (command_arg_is(ctx, i, "NX"))
+            return is_whole && footprint_peek(ctx, ctx->argv[1], ctx->db, &entry);
     }
     return false;
 }
 
+static bool has_wrong_type(const struct command_context *ctx)
+{
+    static const uint32_t categories[ITEM_TYPE_COUNT] = {
+        [ITEM_STRING] = COMMAND_CATEGORY_STRING | COMMAND_CATEGORY_BITMAP | COMMAND_CATEGORY_HYPERLOGLOG,
+        [ITEM_LIST] = COMMAND_CATEGORY_LIST,
+        [ITEM_SET] = COMMAND_CATEGORY_SET,
+        [ITEM_ZSET] = COMMAND_CATEGORY_SORTEDSET | COMMAND_CATEGORY_GEO,
+        [ITEM_HASH] = COMMAND_CATEGORY_HASH,
+        [ITEM_STREAM] = COMMAND_CATEGORY_STREAM,
+        [ITEM_JSON] = COMMAND_CATEGORY_JSON,
+        [ITEM_BLOOM] = COMMAND_CATEGORY_BLOOM};
+    const struct command *command = ctx->command;
+    struct entry entry;
+    const bool may_replace = command->categories & COMMAND_CATEGORY_STRING;
+    return command->route == COMMAND_ROUTE_KEY && !may_replace &&
+           footprint_peek(ctx, ctx->argv[command->key_first], ctx->db, &entry) &&
+           !(command->categories & categories[item_type(entry.item)]);
+}
+
 static struct footprint of_request(const struct command_context *ctx)
 {
-    const uint64_t bytes = is_ruled_out(ctx) ? 0 : footprint_request_bytes(ctx->argv, ctx->argc);
+    const uint64_t bytes = footprint_request_bytes(ctx->argv, ctx->argc);
+    if (bytes <= FOOTPRINT_LARGE_REQUEST || is_ruled_out(ctx) || has_wrong_type(ctx))
+        return (struct footprint){0};
     if (!(ctx->command->categories & COMMAND_CATEGORY_JSON)) return (struct footprint){bytes, bytes, false};
     /* A cache does not refuse a SET for its size, and within a transaction it cannot make room first. */
     const bool evicts = ctx->config->maxmemory_policy != CONFIG_POLICY_NOEVICTION;
     return (struct footprint){bytes + bytes / 8, bytes, .may_be_refused = !(ctx->in_multi && evicts)};
 }
 
-static struct footprint of_transaction(const struct session_multi *multi)
-{
-    uint64_t bytes = 0;
-    for (const struct session_queued *each = multi->items; each < multi->items + multi->count; each++)
-        if (!each->is_answered && each->command->flags & COMMAND_DENYOOM)
-            bytes += footprint_request_bytes(each->argv, each->argc);
-    return (struct footprint){bytes, bytes, false};
-}
-
-static struct footprint of_items(const struct command_context *ctx)
-{
-    struct entry entry;
-    struct footprint footprint = of_request(ctx);
-    const bool exists = peek(ctx, ctx->argv[1], ctx->db, &entry);
-    if (exists && item_type(entry.item) != ITEM_BLOOM) return (struct footprint){0};
-    if (!exists) entry.item = NULL;
-    footprint.allocated_bytes = cmd_bf_allocated_bytes(ctx, &entry);
-    return footprint;
-}
-
 struct footprint command_footprint(const struct command_context *ctx)
 {
     const struct command *command = ctx->command;
     struct entry from;
-    if (command->handler == cmd_exec) return of_transaction(&ctx->session->multi);
+    const bool is_migrate = !(command->flags & (COMMAND_COPIES | COMMAND_DENYOOM));
     if (command->handler == cmd_restore) return of_restore(ctx);
-    if (command->handler == cmd_migrate || command->handler == cmd_dump) return of_dumps(ctx);
-    if (command->handler == cmd_bf_madd || command->handler == cmd_bf_insert) return of_items(ctx);
-    if (command->categories & COMMAND_CATEGORY_JSON || !(command->flags & COMMAND_COPIES))
+    if (is_migrate || command->handler == cmd_dump) return of_dumps(ctx);
+    if (!(command->flags & COMMAND_COPIES) ||
+        command->categories & (COMMAND_CATEGORY_JSON | COMMAND_CATEGORY_BLOOM))
         return of_request(ctx);
-    return peek(ctx, ctx->argv[1], ctx->db, &from) ? of_copy(ctx, &from) : (struct footprint){0};
+    return footprint_peek(ctx, ctx->argv[1], ctx->db, &from) ? of_copy(ctx, &from) : (struct footprint){0};
 }

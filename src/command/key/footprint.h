@@ -5,14 +5,19 @@
 
 #include "command/command.h"
 
+#define FOOTPRINT_LARGE_REQUEST (512U << 10) /* the copies of a smaller one always fit */
+
 struct footprint {
     uint64_t allocated_bytes; /* by the command itself */
     uint64_t recorded_bytes;  /* of its changes, which the WAL, the peers and the replicas each buffer */
     bool may_be_refused;      /* not for the core types: programs rely on Redis, which never does that */
 };
 
-/* For a write, DUMP, MIGRATE or EXEC, whose partitions are locked. It changes nothing. */
+/* For a write, DUMP or MIGRATE, whose partitions are locked. It changes nothing. */
 struct footprint command_footprint(const struct command_context *ctx);
+
+/* Neither deletes an expired key nor counts as an access. */
+bool footprint_peek(const struct command_context *ctx, struct slice name, uint8_t db, struct entry *entry);
 
 static inline uint64_t footprint_request_bytes(const struct slice *argv, int argc)
 {
@@ -24,8 +29,8 @@ static inline uint64_t footprint_request_bytes(const struct slice *argv, int arg
 /* shard/headroom.c: may a command reserve so much more for a value that has `value_bytes` afterwards? */
 bool command_may_grow(const struct command_context *ctx, uint64_t bytes, uint64_t value_bytes);
 
-/* bloom/write_commands.c: what BF.MADD or BF.INSERT allocates at most. `entry` may be absent. */
-uint64_t cmd_bf_allocated_bytes(const struct command_context *ctx, const struct entry *entry);
+/* bloom/write_commands.c: what BF.MADD or BF.INSERT allocates at most. */
+uint64_t bloom_footprint_bytes(const struct command_context *ctx);
 
 /* key.c: the target of COPY, MOVE, RENAME or RENAMENX. False: it is another command, or invalid. */
 struct copy_target {

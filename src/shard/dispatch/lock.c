@@ -178,8 +178,8 @@ enum stage lock_for_session(struct shard *shard, struct session *session, const 
     if (offer_waits_delay(shard, request)) return STAGE_WAITS;
     dispatch_context(shard, session, request->command, argv, (int)request->argc);
     if (runs_queue && session->in_multi) {
-        const bool may_need_room =
-            session->multi.bytes > HEADROOM_LARGE_REQUEST && !session->multi.running && !session->multi.dirty;
+        const bool may_need_room = session->multi.bytes > FOOTPRINT_LARGE_REQUEST &&
+                                   !session->multi.running && !session->multi.dirty;
         if (UNLIKELY(may_need_room) && !headroom_prepare(&shard->ctx))
             return stage_wait(session, &shard->turn_waiters, SESSION_WAITS_TURN);
         headroom_release(shard, session); /* its commands must not count the claim as used */

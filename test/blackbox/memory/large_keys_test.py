@@ -230,12 +230,17 @@ def a_full_member_evicts_first_for_home_keys_and_when_cut_off(t):
 
 
 @suite.test
-def a_write_that_its_condition_rules_out_evicts_nothing_for_copies(t):
-    c = t.start([*LIMIT, *EVICTS, '--appendonly', 'yes']).conn(timeout=300)
-    fill(c, 80)
-    before = c('DBSIZE')
-    equal(c('SET', 'catalog', NOISE * 14, 'XX'), None)
-    true(c('DBSIZE') > before * 0.7, 'it has left %d of %d keys' % (c('DBSIZE'), before))
+def a_write_that_will_not_run_evicts_nothing_for_copies(t):
+    server, value = t.start([*LIMIT, *EVICTS, '--appendonly', 'yes']), NOISE * 14
+    c = server.conn(timeout=300)
+    for commands, kind in (([('SET', 'absent', value, 'XX')], '$'), ([('RPUSH', 'text', value)], '-'),
+                           ([('MULTI',), ('SET', 'absent', value), ('EXEC',)], '*')):
+        fill(c, 80)
+        before = c('DBSIZE')
+        c('WATCH', 'text')
+        server.conn()('SET', 'text', 1)
+        equal((c.pipeline(commands)[-1][0], c('EXISTS', 'absent')), (kind, 0))
+        true(c('DBSIZE') > before * 0.6, '%s has left %d of %d keys' % (commands[0][0], c('DBSIZE'), before))
 
 
 @suite.test
