@@ -228,6 +228,9 @@ struct shard {
     uint64_t client_bytes, pool_bytes; /* counted for its sessions (their `weight`) and their buffer pool */
     uint64_t untrimmed_bytes;          /* of output, freed since it last trimmed the heap */
     int64_t pubsub_peak_bytes;         /* of node->listening_bytes, less what was freed since */
+    struct {
+        int64_t due_us, overhead_bytes; /* the least since the last trim */
+    } heap;
     struct shard_stats stats;
 };
 
@@ -528,6 +531,7 @@ static inline void memory_tell_changes(struct shard *shard)
 void memory_count_clients(struct shard *shard, uint64_t bytes); /* what its clients take now */
 void memory_decay(struct shard *shard);      /* free pages that nobody reuses go back to the system */
 void memory_decay_step(struct shard *shard); /* in each iteration while decays_left */
+void heap_cron(struct shard *shard);         /* heap.c: the same for malloc */
 enum memory_room {
     MEMORY_ROOM,
     MEMORY_BUSY, /* all that could go is in partitions that others hold: one of them is *busy */

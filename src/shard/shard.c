@@ -246,6 +246,7 @@ static void cron(struct shard *shard)
     gather_cron(shard);
     memory_count(shard);
     memory_decay(shard);
+    heap_cron(shard);
     meter_cron(shard);
     eval_forget(shard);
     functions_refresh(shard);
