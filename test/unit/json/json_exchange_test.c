@@ -240,14 +240,12 @@ static unsigned replace_stub(struct slicer *slicer, int64_t expiry_ms)
 static void a_sliced_document_is_written_whole(void **state)
 {
     char directory[] = "/tmp/weft-slicer-XXXXXX";
-    char path[100];
     int error;
     unsigned nested = 0;
     struct io_world *world = io_world_create(IO_BACKEND_EPOLL, &error);
     struct rdb_output output = {.io = io_create(world, &error)};
-    struct slicer slicer = {.output = &output, .memory = &slab_memory, .path = path};
+    struct slicer slicer = {.output = &output, .memory = &slab_memory, .directory = directory};
     assert_non_null(mkdtemp(directory));
-    snprintf(path, sizeof path, "%s/slicer", directory);
     for (uint64_t seed = 1; seed <= 30; seed++) {
         begin(seed);
         origin->env.record_sink = pass_on;
