@@ -379,6 +379,7 @@ static void begin_shared(struct cluster *cluster, struct io *io, const struct co
     cluster->is_causal = config->consistency == CONFIG_CONSISTENCY_CAUSAL;
     cluster->skew_max_us = config->cluster_max_skew_ms * 1000;
     cluster->origins_kept = CLUSTER_ORIGINS_KEPT;
+    cluster->origins_listed = CLUSTER_ORIGINS_LISTED;
     io_entropy(io, &chance, sizeof chance);
     crdt_node_init(&cluster->crdt, origin_id(chance, cluster->node));
     cluster->crdt.sends_parts = true;

@@ -161,7 +161,8 @@ struct cluster_site {
     _Atomic bool is_needed_by_home;   /* the voters in other sites are no majority */
 };
 
-#define CLUSTER_ORIGINS_KEPT 64 /* from here on, starts reuse origins (origins/reuse.h) */
+#define CLUSTER_ORIGINS_KEPT   64 /* from here on, starts reuse origins (origins/reuse.h) */
+#define CLUSTER_ORIGINS_LISTED 64 /* ended origins that reports and session tokens can name */
 
 /* By an origin's alias. */
 struct cluster_position {
@@ -201,6 +202,7 @@ struct cluster {
     bool is_causal;
     int64_t skew_max_us;
     unsigned origins_kept;                 /* CLUSTER_ORIGINS_KEPT, except in tests */
+    unsigned origins_listed;               /* CLUSTER_ORIGINS_LISTED, likewise */
     struct subscriber_counts *subscribers; /* shard/pubsub/counts.h */
     struct settings *settings;             /* settings/settings.h */
 

@@ -18,6 +18,7 @@
 
 #define MOVE_TICK_US 2000 /* while a partition with data moves, */
 #define FEW_ORIGINS  3
+#define FEW_LISTED   2
 #define MOVE_US      30000 /* ... which is so long after each step */
 
 struct unsynced_vector {
@@ -374,6 +375,7 @@ static void note_start(struct process *m)
     CHECK(m->node->cluster->crdt.emit == peers_emit && m->node->cluster->crdt.context == m);
     m->node->cluster->crdt.emit = emit;
     m->node->cluster->origins_kept = FEW_ORIGINS;
+    m->node->cluster->origins_listed = FEW_LISTED;
 }
 
 static void note_new_origin(struct process *m)

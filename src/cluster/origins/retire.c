@@ -8,17 +8,13 @@
 
 #include "base/mark.h"
 
-#define LISTED_SHARE 2 /* of cluster->origins_kept */
-#define LISTED_MIN   2
-
 struct retire_state {
     uint32_t version; /* of the origins, at the last tick */
 };
 
 unsigned retire_listed_max(const struct cluster_thread *t)
 {
-    const unsigned share = t->shared->origins_kept / LISTED_SHARE;
-    return share > LISTED_MIN ? share : LISTED_MIN;
+    return t->shared->origins_listed;
 }
 
 static bool report_names(const struct vector_report *report, const struct replog *log)
