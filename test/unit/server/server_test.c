@@ -72,15 +72,23 @@ static bool is_there(const char *path)
 
 /* ---- the log ---- */
 
+/* time() reads a coarser clock, which can still be in the second before a line's. */
+static time_t now_s(void)
+{
+    struct timespec now;
+    CHECK(clock_gettime(CLOCK_REALTIME, &now) == 0);
+    return now.tv_sec;
+}
+
 static bool log_lines(void)
 {
     struct rig rig;
     char wanted[200], line[3000] = "", mark = 0;
     long long id = 0;
     set_up(&rig);
-    time_t before = time(NULL);
+    time_t before = now_s();
     server_log(CONFIG_LOG_NOTICE, "one %d", 1);
-    time_t after = time(NULL);
+    time_t after = now_s();
     server_log(CONFIG_LOG_DEBUG, "too fine");
     server_log(CONFIG_LOG_NOTHING, "nothing");
     rig.config.loglevel = CONFIG_LOG_WARNING;
