@@ -27,7 +27,7 @@ bool loader_file_append(struct loader *loader, struct slice bytes)
         return false;
     }
     const bool has_memory = spill_append(&file->spill, bytes.ptr, bytes.len);
-    if (has_memory) loader_file_is_behind(loader);
+    if (has_memory) loader_file_write_behind(loader);
     if (!has_memory || file->spill.error) {
         loader_fail(loader, "cannot stage the file in the data directory (`dir`): %s",
                     strerror(has_memory ? -file->spill.error : ENOMEM));
@@ -37,7 +37,7 @@ bool loader_file_append(struct loader *loader, struct slice bytes)
     return true;
 }
 
-bool loader_file_is_behind(struct loader *loader)
+bool loader_file_write_behind(struct loader *loader)
 {
     spill_write_behind(&loader->file.spill, shard_io(loader->shard), loader_directory(loader));
     return spill_is_behind(&loader->file.spill);
@@ -49,7 +49,7 @@ static enum loader_pace refill(struct loader *loader)
     struct loader_file *file = &loader->file;
     const size_t left = file->end - file->at;
     struct slice bytes;
-    loader_file_is_behind(loader); /* the end of the file leaves the memory too */
+    loader_file_write_behind(loader); /* the end of the file leaves the memory too */
     if (!file->piece) file->piece = malloc(PIECE_BYTES);
     if (!file->piece) return loader_fail(loader, "out of memory");
     const enum spill_result result = spill_peek(&file->spill, file->offset + left, &bytes);

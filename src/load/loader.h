@@ -166,7 +166,8 @@ void loader_describe(const struct loader *loader, struct loader_status *status);
 
 const char *loader_directory(const struct loader *loader);
 bool loader_file_append(struct loader *loader, struct slice bytes);
-bool loader_file_is_behind(struct loader *loader); /* then a source waits with further bytes, and polls */
+/* Has the helper thread write what is buffered. True: the disk is behind, so a source waits, and polls. */
+bool loader_file_write_behind(struct loader *loader);
 /* LOADER_WORKS: `window` has the next bytes, or none at the end. */
 enum loader_pace loader_file_peek(struct loader *loader, struct slice *window);
 void loader_file_skip(struct loader *loader, size_t len); /* ... of which so many are used */

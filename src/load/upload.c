@@ -43,7 +43,7 @@ const char *loader_upload(struct loader *loader, uint64_t id, uint64_t offset, s
     if (bytes.len > file->total_bytes - offset)
         return "the data exceeds the size that LOAD STAGE has announced";
     /* The command cannot wait by itself, and its client sends the next piece only after the reply. */
-    while (loader_file_is_behind(loader)) io_stall(shard_io(loader->shard), DISK_POLL_US);
+    while (loader_file_write_behind(loader)) io_stall(shard_io(loader->shard), DISK_POLL_US);
     if (!loader_file_append(loader, bytes)) {
         CHECK(loader_take(loader, LOADER_ON_FAILURE));
         return loader->error;

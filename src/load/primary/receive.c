@@ -101,7 +101,7 @@ static bool copy(struct loader *loader, struct primary_source *source)
     struct primary_link *link = &source->link;
     struct slice bytes = primary_link_input(link);
     const char *end = NULL;
-    if (loader_file_is_behind(loader)) return false;
+    if (loader_file_write_behind(loader)) return false;
     if (link->snapshot.has_mark) {
         end = memmem(bytes.ptr, bytes.len, link->snapshot.mark, NODE_ID_LEN);
         bytes.len -= bytes.len < NODE_ID_LEN ? bytes.len : NODE_ID_LEN; /* the mark may begin there */
