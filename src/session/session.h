@@ -184,7 +184,8 @@ struct session {
     struct waiter *waiter;   /* of the command at the head of its input; NULL: it does not wait for keys */
     struct scatter *scatter; /* asked, perhaps answered: the command at the head of its input takes it */
     struct carry *carry;     /* copied for the command at the head of its input, whose partitions it holds */
-    struct migration *migration; /* of the MIGRATE at the head of its input */
+    struct headroom_claim *claim; /* the memory that this command waits for, or has set aside */
+    struct migration *migration;  /* of the MIGRATE at the head of its input */
     /* input */
     const char *input; /* this turn's bytes, or the tail's */
     size_t input_len, input_at;
@@ -273,8 +274,14 @@ struct session *session_create(struct shard *shard, uint64_t id, int64_t now_us)
 void session_destroy(struct session *session);
 static inline bool session_is_quiet(const struct session *s)
 {
-    return bitmap_is_empty(&s->held) && !s->scatter && !s->waiter && !s->carry && !s->watch_count &&
-           !s->subscribed.all.count;
+    return bitmap_is_empty(&s->held) && !s->scatter && !s->waiter && !s->carry && !s->claim &&
+           !s->watch_count && !s->subscribed.all.count;
+}
+
+/* Does its command hold all its partitions, while it copies a value or waits for memory? */
+static inline bool session_is_preparing(const struct session *s)
+{
+    return s->carry || (s->claim && !s->gathers_since_us);
 }
 
 /* Has the command at the head of its input begun to run, here or elsewhere? */

@@ -19,7 +19,7 @@ enum session_block session_wait(const struct session *session)
     if (session->block) return session->block;
     if (session->phase == SESSION_BEGUN) { /* it has been woken for its next step */
         if (session->scatter) return SESSION_WAITS_SCATTER;
-        return session->carry ? SESSION_WAITS_TURN : SESSION_WAITS_SCRIPT;
+        return session_is_preparing(session) ? SESSION_WAITS_TURN : SESSION_WAITS_SCRIPT;
     }
     if (session->flags & SESSION_OWED) return SESSION_WAITS_FORWARD;
     return session->flags & SESSION_OUTPUT && session->way.held_us ? SESSION_WAITS_COMMIT : SESSION_RUNNING;

@@ -1,15 +1,18 @@
 /* See headroom.h. */
 #include "shard/headroom.h"
 
+#include <stdlib.h>
+
 #include "base/shares.h"
 #include "shard/internal.h"
 #include "shard/take.h"
 #include "store/mutate/carry.h"
 
-#define STALL_US        2000000    /* without progress: locks or pins keep what seemed evictable */
-#define LINK_BYTES      (8U << 20) /* that links and earlier frames may have left in the heap */
-#define FREE_WORK       4096
-#define UNCHECKED_BYTES (64U << 10) /* by which a command may pass maxmemory, as any write may */
+#define STALL_US         2000000    /* without progress: locks or pins keep what seemed evictable */
+#define LINK_BYTES       (8U << 20) /* that links and earlier frames may have left in the heap */
+#define FREE_WORK        4096
+#define LOCKED_KEYS_PART 8           /* eviction may be kept from one key in so many */
+#define UNCHECKED_BYTES  (64U << 10) /* by which a command may pass maxmemory, as any write may */
 
 static int64_t exempt_bytes(const struct shard *shard)
 {
@@ -45,11 +48,13 @@ static struct footprint footprint_of(const struct command_context *ctx)
     const struct command *command = ctx->command;
     if (command->handler == cmd_exec) {
         const uint64_t bytes = transaction_bytes(ctx->shard, ctx->session);
-        return (struct footprint){bytes, bytes, false};
+        return (struct footprint){.allocated_bytes = bytes, .recorded_bytes = bytes};
     }
     struct footprint footprint = command_footprint(ctx);
-    if (command->categories & COMMAND_CATEGORY_BLOOM && command->flags & COMMAND_COPIES)
+    if (command->categories & COMMAND_CATEGORY_BLOOM && command->flags & COMMAND_COPIES) {
         footprint.allocated_bytes += bloom_footprint_bytes(ctx);
+        footprint.needs_its_keys = true;
+    }
     return footprint;
 }
 
@@ -108,7 +113,7 @@ static int64_t evictable_bytes(struct shard *shard, const struct bitmap256 *held
 }
 
 /* Up to `wanted`, but so that used memory exceeds maxmemory by `excess` at most. */
-static void raise_claim(struct shard *shard, struct carry_claim *claim, int64_t wanted, int64_t excess)
+static void raise_claim(struct shard *shard, struct headroom_claim *claim, int64_t wanted, int64_t excess)
 {
     int64_t more = excess - memory_excess(shard);
     if (more > wanted - claim->bytes) more = wanted - claim->bytes;
@@ -118,7 +123,8 @@ static void raise_claim(struct shard *shard, struct carry_claim *claim, int64_t 
 }
 
 /* A helper thread returns free pages, and the command would fill new ones faster. */
-static bool are_pages_returned(struct shard *shard, const struct bitmap256 *held, struct carry_claim *claim)
+static bool are_pages_returned(struct shard *shard, const struct bitmap256 *held,
+                               struct headroom_claim *claim)
 {
     struct partition *const *partitions = shard->node->partitions;
     for (; claim->returned < keyspace_count(partitions); claim->returned++) {
@@ -135,7 +141,7 @@ static bool are_pages_returned(struct shard *shard, const struct bitmap256 *held
 
 enum outcome { FITS, WAITS, FAILS };
 
-static enum outcome make_room(struct shard *shard, const struct bitmap256 *held, struct carry_claim *claim)
+static enum outcome make_room(struct shard *shard, const struct bitmap256 *held, struct headroom_claim *claim)
 {
     const int64_t unclaimed = claim->needed_bytes - claim->bytes;
     const int64_t step = (int64_t)share_bytes(SHARE_CLAIM_STEP, shard->config.maxmemory_bytes);
@@ -161,43 +167,78 @@ static enum outcome make_room(struct shard *shard, const struct bitmap256 *held,
     return WAITS;
 }
 
-static struct carry_claim claim_for(uint64_t needed)
+static struct headroom_claim claim_for(uint64_t needed)
 {
-    return (struct carry_claim){
+    return (struct headroom_claim){
         .needed_bytes = (int64_t)needed, .least_missing_bytes = INT64_MAX, .least_excess_bytes = INT64_MAX};
+}
+
+static void drop_claim(struct shard *shard, struct headroom_claim *claim)
+{
+    memory_add_buffers(shard, -claim->bytes);
+    *claim = (struct headroom_claim){0};
+}
+
+/* True: there is room, or there will be none. */
+static bool advance(struct shard *shard, const struct bitmap256 *held, struct headroom_claim *claim)
+{
+    if (!claim->needed_bytes) return true;
+    const enum outcome outcome = claim->fits         ? FITS
+                                 : is_bounded(shard) ? make_room(shard, held, claim)
+                                                     : FAILS;
+    if (outcome == WAITS || (outcome == FITS && !are_pages_returned(shard, held, claim))) return false;
+    if (outcome == FAILS) drop_claim(shard, claim);
+    claim->needed_bytes = 0;
+    return true;
+}
+
+bool headroom_make_room(struct shard *shard, struct session *session)
+{
+    return advance(shard, &session->held, session->claim);
+}
+
+static bool blocks_eviction(const struct command_context *ctx)
+{
+    uint64_t keys = 0, locked = 0;
+    KEYSPACE_EACH(partition, ctx->shard->node->partitions) {
+        const uint64_t count = partition_count_hint(partition, false);
+        keys += count;
+        if (bitmap_has(&ctx->session->held, partition->id)) locked += count;
+    }
+    return locked > 1 + keys / LOCKED_KEYS_PART;
 }
 
 bool headroom_prepare(const struct command_context *ctx)
 {
     struct shard *shard = ctx->shard;
     struct session *session = ctx->session;
-    if (!session->carry) {
-        const uint64_t needed = headroom_needed_bytes(ctx);
-        session->carry = needed ? carry_begin_empty() : command_carry(ctx);
-        if (!needed || !session->carry) return true;
+    if (session->carry) return true;
+    const uint64_t needed = session->claim ? 0 : headroom_needed_bytes(ctx);
+    if (needed) session->claim = malloc(sizeof *session->claim);
+    if (needed && session->claim) {
+        *session->claim = claim_for(needed);
         clients_weigh(shard, session); /* its request may be as large as the value */
-        *carry_claim(session->carry) = claim_for(needed);
+        if (missing_bytes(shard, (int64_t)needed) > 0 && !footprint_of(ctx).needs_its_keys &&
+            blocks_eviction(ctx)) {
+            take_end(shard, session);
+            session->gathers_since_us = shard->now_monotonic_us;
+            return false;
+        }
     }
-    struct carry_claim *claim = carry_claim(session->carry);
-    if (!claim->needed_bytes) return true;
-    const enum outcome outcome =
-        shard->config.maxmemory_bytes && !claim->fits ? make_room(shard, &session->held, claim) : FITS;
-    if (outcome == FAILS) headroom_release(shard, session); /* headroom_admit() replies */
-    if (outcome != FITS) return outcome == FAILS;
-    if (!are_pages_returned(shard, &session->held, claim)) return false;
-    claim->needed_bytes = 0;
-    struct carry *copy = command_carry(ctx);
-    if (copy) {
-        *carry_claim(copy) = *claim;
-        carry_end(&session->carry);
-        session->carry = copy;
-    }
+    if (session->claim && !headroom_make_room(shard, session)) return false;
+    session->carry = command_carry(ctx);
     return true;
+}
+
+static const struct headroom_claim *granted_claim(const struct command_context *ctx)
+{
+    const struct headroom_claim *claim = ctx->session ? ctx->session->claim : NULL;
+    return claim && claim->fits ? claim : NULL;
 }
 
 bool headroom_admit(struct command_context *ctx)
 {
-    const uint64_t needed = ctx->env->carry ? 0 : headroom_needed_bytes(ctx);
+    const uint64_t needed = granted_claim(ctx) ? 0 : headroom_needed_bytes(ctx);
     const int64_t missing = needed ? missing_bytes(ctx->shard, (int64_t)needed) : 0;
     if (missing <= 0 || !footprint_of(ctx).may_be_refused) return true;
     reply_errorf(ctx->reply,
@@ -212,34 +253,31 @@ bool command_may_grow(const struct command_context *ctx, uint64_t bytes, uint64_
     if (!limit || ctx->obeys || bytes <= UNCHECKED_BYTES) return true;
     if (ctx->config->maxmemory_policy != CONFIG_POLICY_NOEVICTION) return value_bytes <= limit;
     if (!ctx->shard) return bytes <= limit;
-    const int64_t claimed = ctx->env->carry ? carry_claim(ctx->env->carry)->bytes : 0;
+    const int64_t claimed = granted_claim(ctx) ? granted_claim(ctx)->bytes : 0;
     return (int64_t)bytes <= claimed - memory_excess(ctx->shard);
 }
 
 void headroom_release(struct shard *shard, struct session *session)
 {
-    if (LIKELY(!session->carry)) return;
-    memory_add_buffers(shard, -carry_claim(session->carry)->bytes);
+    if (LIKELY(!session->carry && !session->claim)) return;
     carry_end(&session->carry);
+    if (session->claim) drop_claim(shard, session->claim);
+    free(session->claim);
+    session->claim = NULL;
 }
 
-void headroom_expect_frames(struct shard *shard, struct carry_claim *claim, uint64_t bytes)
+void headroom_expect_frames(struct shard *shard, struct headroom_claim *claim, uint64_t bytes)
 {
-    memory_add_buffers(shard, -claim->bytes);
+    drop_claim(shard, claim);
     const uint64_t margin = bytes / 4 < LINK_BYTES ? bytes / 4 : LINK_BYTES;
     /* The value counts in place of the sink for peers, and a document is an eighth larger than its text. */
     *claim = claim_for(count_buffers(shard) * bytes + bytes / 8 + margin);
 }
 
-bool headroom_prepare_frames(struct shard *shard, struct carry_claim *claim)
+bool headroom_prepare_frames(struct shard *shard, struct headroom_claim *claim)
 {
-    const struct bitmap256 none = {0};
-    enum outcome outcome = FAILS;
-    if (claim->needed_bytes && is_bounded(shard))
-        outcome = claim->fits ? FITS : make_room(shard, &none, claim);
-    if (outcome == WAITS || (outcome == FITS && !are_pages_returned(shard, &none, claim))) return false;
+    if (!advance(shard, &(struct bitmap256){0}, claim)) return false;
     /* A slow link must not cause OOM errors where the policy may run out of keys. */
-    if (outcome == FAILS || !config_policy_evicts_any_key(shard->config.maxmemory_policy))
-        headroom_expect_frames(shard, claim, 0);
+    if (!config_policy_evicts_any_key(shard->config.maxmemory_policy)) drop_claim(shard, claim);
     return true;
 }

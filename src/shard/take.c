@@ -4,6 +4,7 @@
 #include "base/mark.h"
 #include "base/mutant.h"
 #include "base/relax.h"
+#include "shard/headroom.h"
 #include "types/limits.h"
 
 #define INSIST_US  1    /* of trying again before the session waits */
@@ -219,6 +220,7 @@ void take_give_up(struct shard *shard, struct session *session)
 {
     session->gathers_since_us = 0;
     if (session->phase == SESSION_ADMITTED) session->phase = SESSION_NEW;
+    headroom_release(shard, session);
     take_end(shard, session);
 }
 

@@ -14,8 +14,8 @@
 #include "persist/archive/archive.h"
 #include "shard/control.h"
 #include "shard/execute.h"
+#include "shard/headroom.h"
 #include "shard/sink.h"
-#include "store/mutate/carry.h"
 
 extern const struct service peers_service;
 
@@ -63,7 +63,7 @@ struct peers_shard {
     int64_t until_us;
     enum peers_progress progress;
     /* stream/shard/arrivals.c */
-    struct carry_claim arrival_claim;
+    struct headroom_claim arrival_claim;
     uint32_t arrival_round;
     /* eviction/shard/partners.c */
     struct buffer used; /* names for the partners (eviction/sharing.h) */

@@ -32,7 +32,9 @@ static struct footprint of_storing(const struct partition *to, enum item_type ty
 {
     /* To give a document its dots, a member serializes it and builds it again. */
     const bool is_rebuilt = type == ITEM_JSON && to->slab.has_meta;
-    return (struct footprint){is_rebuilt ? 3 * bytes : bytes, bytes, is_of_module(type)};
+    return (struct footprint){.allocated_bytes = is_rebuilt ? 3 * bytes : bytes,
+                              .recorded_bytes = bytes,
+                              .may_be_refused = is_of_module(type)};
 }
 
 static struct footprint of_copy(const struct command_context *ctx, const struct entry *from)
@@ -43,6 +45,7 @@ static struct footprint of_copy(const struct command_context *ctx, const struct 
         (footprint_peek(ctx, target.name, target.db, &to) && (!target.replaces || to.item == from->item)))
         return (struct footprint){0};
     struct footprint footprint = of_storing(to.partition, item_type(from->item), entry_memory(from));
+    footprint.needs_its_keys = true;
     const bool has_meta = from->partition->slab.has_meta;
     if (has_meta != to.partition->slab.has_meta) footprint.allocated_bytes += dump_bytes(from);
     if (ctx->command->handler != cmd_copy && from->partition == to.partition && !has_meta)
@@ -81,7 +84,7 @@ static struct footprint of_restore(const struct command_context *ctx)
 
 static struct footprint of_dumps(const struct command_context *ctx)
 {
-    struct footprint footprint = {0};
+    struct footprint footprint = {.needs_its_keys = true};
     struct command_keys keys;
     struct entry entry;
     command_keys(ctx->command, ctx->argv, (size_t)ctx->argc, &keys);
@@ -134,10 +137,13 @@ static struct footprint of_request(const struct command_context *ctx)
     const uint64_t bytes = footprint_request_bytes(ctx->argv, ctx->argc);
     if (bytes <= FOOTPRINT_LARGE_REQUEST || is_ruled_out(ctx) || has_wrong_type(ctx))
         return (struct footprint){0};
-    if (!(ctx->command->categories & COMMAND_CATEGORY_JSON)) return (struct footprint){bytes, bytes, false};
+    if (!(ctx->command->categories & COMMAND_CATEGORY_JSON))
+        return (struct footprint){.allocated_bytes = bytes, .recorded_bytes = bytes};
     /* A cache does not refuse a SET for its size, and within a transaction it cannot make room first. */
     const bool evicts = ctx->config->maxmemory_policy != CONFIG_POLICY_NOEVICTION;
-    return (struct footprint){bytes + bytes / 8, bytes, .may_be_refused = !(ctx->in_multi && evicts)};
+    return (struct footprint){.allocated_bytes = bytes + bytes / 8,
+                              .recorded_bytes = bytes,
+                              .may_be_refused = !(ctx->in_multi && evicts)};
 }
 
 struct footprint command_footprint(const struct command_context *ctx)

@@ -11,6 +11,7 @@ struct footprint {
     uint64_t allocated_bytes; /* by the command itself */
     uint64_t recorded_bytes;  /* of its changes, which the WAL, the peers and the replicas each buffer */
     bool may_be_refused;      /* not for the core types: programs rely on Redis, which never does that */
+    bool needs_its_keys;      /* it copies or fills a stored value, which must not be evicted for it */
 };
 
 /* For a write, DUMP or MIGRATE, whose partitions are locked. It changes nothing. */

@@ -79,7 +79,8 @@ static __attribute__((noinline)) enum stage resume(struct shard *shard, struct s
 
 static enum session_phase find_phase(const struct shard *shard, const struct session *session)
 {
-    if (session->scatter || session->carry || session->multi.running || eval_is_under_way(shard, session)) {
+    if (session->scatter || session_is_preparing(session) || session->multi.running ||
+        eval_is_under_way(shard, session)) {
         DCHECK(!session->gathers_since_us); /* or take_revoke() would release its locks */
         return SESSION_BEGUN;
     }

@@ -37,6 +37,17 @@ static __attribute__((noinline)) enum stage lock_partition(struct shard *shard, 
     return lock_one(shard, session, request, argv, partition, false);
 }
 
+/* False: it waits for a partition, or for the memory that it has claimed. */
+static bool take_wanted(struct shard *shard, struct session *session, struct bitmap256 *wanted, bool changes)
+{
+    if (session_is_preparing(session)) return true;
+    if (UNLIKELY(session->claim != NULL) && !headroom_make_room(shard, session)) {
+        shard_wait_in(&shard->turn_waiters, session, SESSION_WAITS_TURN);
+        return false;
+    }
+    return changes ? wait_take(shard, session, wanted) : take_several(shard, session, wanted);
+}
+
 /* A large value that is to be copied comes to its new place in steps, and others are served in between; but
  * the partitions stay held. */
 static enum stage carry(struct shard *shard, struct session *session, bool may_need_room)
@@ -110,10 +121,7 @@ enum stage lock_several(struct shard *shard, struct session *session, const stru
         shard->ctx.window = NULL;
         return result;
     }
-    bool changes = request->command->flags & COMMAND_WRITE;
-    if (!session->carry && /* which has them all */
-        !(changes ? wait_take(shard, session, &wanted) : take_several(shard, session, &wanted)))
-        return STAGE_WAITS;
+    if (!take_wanted(shard, session, &wanted, request->command->flags & COMMAND_WRITE)) return STAGE_WAITS;
     if (may_be_home && has_missed_replica(shard, session)) return route_again(shard, session);
     if (has_missed_home(shard, session, request, argv)) return route_again(shard, session);
     if (offer_waits_delay(shard, request)) return STAGE_WAITS;
@@ -138,15 +146,13 @@ static __attribute__((noinline)) enum stage lock_for_migrate(struct shard *shard
     if (!session->migration) {
         struct bitmap256 wanted = {0};
         dispatch_partitions(shard, session, request->command, argv, (int)request->argc, &wanted);
-        if (!session->carry && !wait_take(shard, session, &wanted)) return STAGE_WAITS;
+        if (!take_wanted(shard, session, &wanted, true)) return STAGE_WAITS;
         if (offer_waits_delay(shard, request)) return STAGE_WAITS;
         dispatch_context(shard, session, request->command, argv, (int)request->argc);
         if (!headroom_prepare(&shard->ctx))
             return stage_wait(session, &shard->turn_waiters, SESSION_WAITS_TURN);
         shard->env.no_touch = dispatch_no_touch(session, request->command);
-        shard->env.carry = session->carry;
         migrate_begin(&shard->ctx);
-        shard->env.carry = NULL;
         headroom_release(shard, session);
         if (UNLIKELY(shard->env.has_effects)) wait_unit_ends(shard, &session->held);
         take_end(shard, session);
@@ -172,7 +178,7 @@ enum stage lock_for_session(struct shard *shard, struct session *session, const 
     if (runs_queue && session->in_multi && !session->multi.dirty)
         exec_partitions(shard, session, argv, (int)request->argc, &wanted);
     /* An EXEC that goes on has them all; what its commands would need by now may be more (SELECT, SCAN). */
-    if (ends_watch && !session->multi.running && !session->carry && !wait_take(shard, session, &wanted))
+    if (ends_watch && !session->multi.running && !take_wanted(shard, session, &wanted, true))
         return STAGE_WAITS;
     if (has_missed_home(shard, session, request, argv)) return route_again(shard, session);
     if (offer_waits_delay(shard, request)) return STAGE_WAITS;

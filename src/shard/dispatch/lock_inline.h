@@ -18,7 +18,7 @@ __attribute__((always_inline)) static inline enum stage lock_one(struct shard *s
                                                                  bool is_fast)
 {
     struct partition *taken = shard->node->partitions[partition];
-    if (DETOUR(has_phase) && (session->gathers_since_us || session->carry))
+    if (DETOUR(has_phase) && (session->gathers_since_us || session_is_preparing(session)))
         return lock_several(shard, session, request, argv);
     if (UNLIKELY(!take_one(shard, session, taken))) return STAGE_WAITS;
     if (UNLIKELY(taken->follows != NULL)) {

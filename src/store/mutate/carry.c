@@ -15,7 +15,6 @@ struct carry {
     const struct item *item; /* whose value it is; NULL: the copy is somebody else's by now */
     uint32_t cursor;
     int result;
-    struct carry_claim claim;
 };
 
 static void begin(struct carry *carry, const struct entry *from, struct partition *to)
@@ -26,7 +25,6 @@ static void begin(struct carry *carry, const struct entry *from, struct partitio
     carry->from = from->value;
     carry->item = from->item;
     carry->cursor = 0;
-    carry->claim = (struct carry_claim){0};
     carry->result = VALUE_MORE;
 }
 
@@ -37,18 +35,6 @@ struct carry *carry_begin(const struct entry *from, struct partition *to)
     struct carry *carry = malloc(sizeof *carry);
     if (carry) begin(carry, from, to);
     return carry;
-}
-
-struct carry *carry_begin_empty(void)
-{
-    struct carry *carry = calloc(1, sizeof *carry);
-    if (carry) carry->result = VALUE_OK;
-    return carry;
-}
-
-struct carry_claim *carry_claim(struct carry *carry)
-{
-    return &carry->claim;
 }
 
 bool carry_some(struct carry *carry, uint32_t work)

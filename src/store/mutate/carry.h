@@ -22,16 +22,4 @@ struct carry *carry_begin(const struct entry *from, struct partition *to);
 bool carry_some(struct carry *carry, uint32_t work);
 void carry_end(struct carry **carry); /* sets it to NULL, which it may be */
 
-/* The memory that the command waits for or has set aside (shard/headroom.h). All zeros at first. */
-struct carry_claim {
-    int64_t bytes;
-    int64_t needed_bytes; /* 0: it does not wait */
-    int64_t least_missing_bytes, least_excess_bytes;
-    int64_t progress_us; /* when one of these two last fell */
-    bool fits;
-    unsigned returned; /* since it fits, so many partitions have returned their free pages */
-};
-struct carry_claim *carry_claim(struct carry *carry);
-struct carry *carry_begin_empty(void); /* it has only a claim. NULL: no memory */
-
 #endif

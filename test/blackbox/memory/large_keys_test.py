@@ -38,9 +38,10 @@ def make_text(megabytes):
     return b'{"log":{"lines":[%s]}}' % b','.join(lines)
 
 
-def fill(c, megabytes):
+def fill(c, megabytes, tag=''):
     for first in range(0, megabytes * 256, 256):
-        equal(set(c.pipeline([('SET', i, NOISE[:4000]) for i in range(first, first + 256)])), {('+', b'OK')})
+        commands = [('SET', tag + str(i), NOISE[:4000]) for i in range(first, first + 256)]
+        equal(set(c.pipeline(commands)), {('+', b'OK')})
 
 
 def check_refused(c, *command):
@@ -213,6 +214,25 @@ def a_full_cache_evicts_first_for_any_large_write(t):
         true(all(kind != '-' for kind, _ in c.pipeline(commands)), commands[0][0])
         equal(c('EXISTS', 'large'), 1)
         check_peak(server, commands[0][0] + ' in a full cache', limit_mb=LIMIT_MB)
+        server.stop()
+
+
+@suite.test
+def a_bulk_write_evicts_first_from_all_partitions(t):
+    names, text = ['new:%d' % i for i in range(4500)], b'"%s"' % NOISE[:2000].hex().encode()
+    for tag, commands in (('', [('MSET', *(word for name in names for word in (name, text)))]),
+                          ('', [('JSON.MSET', *(word for name in names for word in (name, '$', text)))]),
+                          ('', [('MULTI',), *(('SET', name, text) for name in names), ('EXEC',)]),
+                          ('{t}', [('SET', '{t}', NOISE * 18)])):
+        server = t.start([*LIMIT, *EVICTS, '--appendonly', 'yes', '--auto-aof-rewrite-percentage', 0])
+        c = server.conn(timeout=300)
+        fill(c, 78, tag)
+        c('WAITAOF', 1, 0, 0)
+        true(all(kind != '-' for kind, _ in c.pipeline(commands)), commands[0][0])
+        equal(c('EXISTS', tag, *names), 1 if tag else len(names))
+        check_peak(server, commands[0][0] + ' in a full cache', limit_mb=LIMIT_MB)
+        c('FLUSHALL')
+        wait_until(lambda: int(server.info()['used_memory']) < 10 * MB, 60, 'the claim is released')
         server.stop()
 
 
