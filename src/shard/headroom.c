@@ -226,7 +226,8 @@ bool headroom_prepare(const struct command_context *ctx)
         }
     }
     if (session->claim && !headroom_make_room(shard, session)) return false;
-    session->carry = command_carry(ctx);
+    if (!session->claim || session->claim->fits)
+        session->carry = command_carry(ctx); /* or it may be refused */
     return true;
 }
 
