@@ -8,7 +8,7 @@ import unittest
 
 TOOLS = os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'tools')
 MODULES = {'liburing': '2.9', 'openssl': '3.5', 'libxxhash': '0.8.3', 'libzstd': '1.5', 'jansson': '2.14',
-           'libpcre2-8': '10.42', 'libllhttp': '9.2', 'lua-5.1': '5.1.5'}
+           'libpcre2-8': '10.42', 'libutf8proc': '2.6', 'libllhttp': '9.2', 'lua-5.1': '5.1.5'}
 DEBIAN = {
     'dpkg-query': 'exit 1',
     'apt-cache': '[ -e $T/updated ] && [ -e $T/has-llhttp ] && echo Filename: pool',
@@ -31,6 +31,7 @@ class Deps(unittest.TestCase):
         for name in 'dirname', 'env', 'flock', 'grep', 'pkg-config', 'sed', 'tr':
             os.symlink(shutil.which(name), self.path(name))
         self.program('cc', 'echo $T/${1#*=}')    # for -print-file-name=
+        self.write('libstemmer.so')
         for name, version in MODULES.items():
             self.module(name, version)
 
@@ -67,7 +68,7 @@ class Deps(unittest.TestCase):
     def test_flags_come_from_pkg_config(self):
         self.assertIn('-isystem /opt/lua-5.1', self.tool('libraries.sh', 'cflags'))
         self.assertEqual(sorted(self.tool('libraries.sh', 'libs').split()),
-                         sorted('-l' + name.removeprefix('lib') for name in MODULES))
+                         sorted('-l' + name.removeprefix('lib') for name in [*MODULES, 'libstemmer']))
 
     def test_only_a_static_lua_is_wrapped(self):
         self.assertNotIn('--wrap', self.tool('libraries.sh', 'libs'))
@@ -88,7 +89,7 @@ class Deps(unittest.TestCase):
         for name in 'cc', 'libllhttp.pc', 'lua-5.1.pc':
             os.remove(self.path(name))
         self.assertEqual([line.strip() for line in self.tool('deps.sh', 'build', 1).splitlines()[1:]],
-                         ['cc', 'liburing 2.3 or later', 'llhttp 9.1 or later, or http-parser', 'Lua 5.1'])
+                         ['cc', 'liburing 2.3 or later', 'llhttp 9.1 or later, or http-parser', 'libstemmer', 'Lua 5.1'])
         self.assertIn('Lua 5.1', self.tool('libraries.sh', 'cflags', 1))
 
     def test_llhttp_is_installed_where_it_is_packaged(self):

@@ -21,6 +21,7 @@ http_package() {
 }
 
 libraries="libc6-dev liburing-dev libssl-dev libxxhash-dev libzstd-dev libjansson-dev libpcre2-dev liblua5.1-0-dev HTTP"
+libraries="$libraries libstemmer-dev libutf8proc-dev"
 with_http() { echo "$1" | sed "s/HTTP/$(http_package)/"; }
 build="gcc make python3 pkgconf ca-certificates $libraries"
 run="$build redis-tools"

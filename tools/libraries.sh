@@ -37,14 +37,20 @@ find_any 'libxxhash >= 0.8' || note_missing 'xxHash 0.8 or later'
 find_any 'libzstd >= 1.4' || note_missing 'Zstandard 1.4 or later'
 find_any jansson || note_missing Jansson
 find_any 'libpcre2-8 >= 10.32' || note_missing 'PCRE2 10.32 or later'
+find_any libutf8proc || note_missing utf8proc
 
-# http-parser has no pkg-config file.
+# http-parser and libstemmer have no pkg-config file.
 if find_any 'libllhttp >= 9.1' 'llhttp >= 9.1'; then
     cflags=-DWEFT_LLHTTP
 elif linker_has libhttp_parser.so; then
     libs=-lhttp_parser
 else
     note_missing 'llhttp 9.1 or later, or http-parser'
+fi
+if linker_has libstemmer.so; then
+    libs="$libs -lstemmer"
+else
+    note_missing libstemmer
 fi
 
 find_any lua5.1 lua-5.1 lua51 'lua >= 5.1 lua < 5.2' || note_missing 'Lua 5.1'

@@ -43,7 +43,7 @@ PURE_HEADERS = set('''
     malloc.h stdint.h stdio.h stdlib.h string.h strings.h
     emmintrin.h immintrin.h nmmintrin.h smmintrin.h tmmintrin.h arm_neon.h
     sanitizer/asan_interface.h xxhash.h zstd.h jansson.h http_parser.h llhttp.h lauxlib.h lua.h lualib.h
-    openssl/sha.h pcre2.h
+    openssl/sha.h pcre2.h libstemmer.h utf8proc.h
 '''.split())
 PURE_SYMBOLS = set('''
     malloc calloc realloc free aligned_alloc malloc_trim
@@ -54,7 +54,7 @@ PURE_SYMBOLS = set('''
     qsort qsort_r bsearch abort tolower toupper strerror
     acos asin atan atan2 cbrt ceil cos exp exp2 expm1 fabs floor fmax fmin fmod frexp hypot ldexp llrint log log10 log1p
     log2 lround llround modf nearbyint pow powl rint round scalbn sin sincos sqrt tan trunc
-    fmodl floorl ceill roundl fabsl frexpl ldexpl ilogb
+    fmodl floorl ceill roundl fabsl frexpl ldexpl ilogb nextafter
     __addtf3 __subtf3 __getf2 __gttf2 __letf2 __lttf2 __mempcpy_chk
     __ctype_b_loc __ctype_tolower_loc __ctype_toupper_loc __errno_location
     __stack_chk_fail __isoc99_sscanf __isoc23_sscanf __isoc23_strtol __isoc23_strtoll __isoc23_strtoul
@@ -65,7 +65,7 @@ PURE_SYMBOLS = set('''
 PURE_SYMBOLS |= set('SHA1_Init SHA1_Update SHA1_Final SHA256_Init SHA256_Update SHA256_Final'.split())
 PURE_PREFIXES = ('XXH', 'ZSTD_', 'json_', 'http_parser_', 'http_should_keep_alive', 'lua_', 'luaL_', 'luaopen_',
                  'llhttp_', '__atomic_', '__cpu_model', '__popcount', '__clz', '__ctz', '__mul', '__div', '__udiv',
-                 '__umod', '__float', '__fix', '__ext', '__trunc', 'pcre2_')
+                 '__umod', '__float', '__fix', '__ext', '__trunc', 'pcre2_', 'sb_stemmer_', 'utf8proc_')
 # What a library may change in any version. Each pattern is searched in the code of src/, without its comments.
 INTERNALS = {
     'a field of liburing\'s ring': r'\bring(?:\.|->)(\w+)',
