@@ -89,7 +89,8 @@ class Deps(unittest.TestCase):
         for name in 'cc', 'libllhttp.pc', 'lua-5.1.pc':
             os.remove(self.path(name))
         self.assertEqual([line.strip() for line in self.tool('deps.sh', 'build', 1).splitlines()[1:]],
-                         ['cc', 'liburing 2.3 or later', 'llhttp 9.1 or later, or http-parser', 'libstemmer', 'Lua 5.1'])
+                         ['cc', 'liburing 2.3 or later', 'llhttp 9.1 or later, or http-parser', 'libstemmer',
+                          'Lua 5.1'])
         self.assertIn('Lua 5.1', self.tool('libraries.sh', 'cflags', 1))
 
     def test_llhttp_is_installed_where_it_is_packaged(self):
