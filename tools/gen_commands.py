@@ -62,9 +62,9 @@ PAGE = os.path.join(ROOT, "docs/reference/compatibility.md")
 FLAGS = ("write readonly denyoom admin pubsub noscript blocking loading stale skip_monitor skip_slowlog "
          "asking fast no_auth no_mandatory_keys no_async_loading no_multi movablekeys allow_busy "
          "may_replicate protected unqueued runs_queue ends_watch unpaused looks touches subscriber "
-         "copies unmerged claims").split()
+         "copies unmerged claims searches").split()
 CATEGORIES = ("keyspace read write set sortedset list hash string bitmap hyperloglog geo stream pubsub admin "
-              "fast slow blocking dangerous connection transaction scripting json bloom").split()
+              "fast slow blocking dangerous connection transaction scripting json bloom search").split()
 KEY_FLAGS = "RO RW OW RM access update insert delete not_key incomplete variable_flags".split()
 ARG_TYPES = "string integer double key pattern unix-time pure-token oneof block".split()
 ARG_FLAGS = ("optional", "multiple", "multiple_token")
@@ -76,14 +76,14 @@ SPECIAL_KEYS = {"set": "SET", "bitfield": "BITFIELD", "sort": "SORT", "sort_ro":
                 "xreadgroup": "XREAD", "delex": "DELEX"}
 # The files in the order of the compatibility page.
 FILES = ("string bitmap generic hash list set sorted_set transactions connection server acl stream pubsub "
-         "scripting hyperloglog geo json bloom cluster replication sentinel weft").split()
+         "scripting hyperloglog geo json bloom search cluster replication sentinel weft").split()
 
 ROW_FIELDS = set("name since arity group status handler route note summary complexity flags acl tips keys "
                  "args history deprecated_since replaced_by syscmd subcommands own valkey newer unconfirmed".split())
 ARG_FIELDS = set("name type spec token display since deprecated_since args valkey unconfirmed".split()) | set(ARG_FLAGS)
 
 HASH_BUCKETS, HASH_SLOTS = 128, 512
-COUNT_MAX, NAME_LEN_MAX, RANGES_MAX = 512, 24, 4
+COUNT_MAX, NAME_LEN_MAX, RANGES_MAX = 576, 24, 4
 MASK64 = (1 << 64) - 1
 
 
@@ -113,7 +113,7 @@ class Row:
         self.full_name = f"{container.name}|{self.name}" if container else self.name
         self.group = data.get("group", group)
         need(set(data) <= ROW_FIELDS, self, f"unknown fields {set(data) - ROW_FIELDS}")
-        need(re.fullmatch(r"[a-z][a-z0-9_.-]*", self.name), self, "bad name")
+        need(re.fullmatch(r"_?[a-z][a-z0-9_.-]*", self.name), self, "bad name")
         need(len(self.name) <= NAME_LEN_MAX, self, "name too long")
         for field in ("since", "arity", "summary", "complexity"):
             need(field in data, self, f"no {field}")
@@ -459,8 +459,9 @@ def write_dictionary(groups):
 # ---- the page ----
 
 DIFFERENCES = (
-    "weft loads no modules. JSON (docs/develop/json.md) and Bloom filters are built in; their *since* is the module's "
-    "version. Search, time series, the other probabilistic types, vector sets and arrays are left out.",
+    "weft loads no modules. JSON (docs/develop/json.md), Bloom filters and search (docs/develop/search.md) are built "
+    "in; their *since* is the module's version. Time series, the other probabilistic types, vector sets and arrays "
+    "are left out.",
     "weft assigns slots by itself, so the commands that move or measure them are refused or unknown, such as CLUSTER "
     "SETSLOT, CLUSTER MIGRATION, CLUSTER SLOT-STATS and TRIMSLOTS. So are Valkey's CLUSTERSCAN and import mode.",
     "Redis 8.8's subkey notifications do not exist. Of later releases, weft has only "

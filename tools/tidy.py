@@ -54,7 +54,7 @@ PURE_SYMBOLS = set('''
     qsort qsort_r bsearch abort tolower toupper strerror
     acos asin atan atan2 cbrt ceil cos exp exp2 expm1 fabs floor fmax fmin fmod frexp hypot ldexp llrint log log10 log1p
     log2 lround llround modf nearbyint pow powl rint round scalbn sin sincos sqrt tan trunc
-    fmodl floorl ceill roundl fabsl frexpl ldexpl ilogb nextafter
+    fmodl floorl ceill roundl fabsl frexpl ldexpl ilogb nextafter nextafterf
     __addtf3 __subtf3 __getf2 __gttf2 __letf2 __lttf2 __mempcpy_chk
     __ctype_b_loc __ctype_tolower_loc __ctype_toupper_loc __errno_location
     __stack_chk_fail __isoc99_sscanf __isoc23_sscanf __isoc23_strtol __isoc23_strtoll __isoc23_strtoul

@@ -164,6 +164,7 @@ enum acl_verdict acl_check(const struct acl_user *user, struct acl_scope scope, 
 bool acl_may_read_key(const struct acl_user *user, uint8_t db, struct slice key);
 /* The same for every key that begins so. */
 bool acl_may_read_prefix(const struct acl_user *user, uint8_t db, struct slice prefix);
+bool acl_may_write_prefix(const struct acl_user *user, uint8_t db, struct slice prefix);
 /* May he run it, and read any key? (SORT with BY or GET) */
 bool acl_reads_all_keys(const struct acl_user *user, struct acl_scope scope, const struct command *command,
                         const struct slice *argv, size_t argc);

@@ -164,15 +164,25 @@ static bool ends_open(struct slice pattern)
     return is_open;
 }
 
-bool acl_may_read_prefix(const struct acl_user *user, uint8_t db, struct slice prefix)
+static bool may_use_prefix(const struct acl_user *user, uint8_t db, struct slice prefix, unsigned right)
 {
     for (const struct acl_selector *s = user->selectors; s < user->selectors + user->selector_count; s++) {
         if (!acl_databases_have(&s->databases, db)) continue;
         if (s->all_keys) return true;
         for (const struct acl_pattern *p = s->keys; p < s->keys + s->key_count; p++)
-            if (p->rights & ACL_READ && ends_open(p->text) && glob_match(p->text, prefix, false)) return true;
+            if (p->rights & right && ends_open(p->text) && glob_match(p->text, prefix, false)) return true;
     }
     return false;
+}
+
+bool acl_may_read_prefix(const struct acl_user *user, uint8_t db, struct slice prefix)
+{
+    return may_use_prefix(user, db, prefix, ACL_READ);
+}
+
+bool acl_may_write_prefix(const struct acl_user *user, uint8_t db, struct slice prefix)
+{
+    return may_use_prefix(user, db, prefix, ACL_WRITE);
 }
 
 static bool reads_all_keys(const struct acl_selector *s)

@@ -12,7 +12,7 @@ bool acl_is_foreign(struct slice name)
 {
     static const char *const names[] = {
         /* clang-format off */
-        "@array", "@cms", "@cuckoo", "@search", "@tdigest", "@timeseries", "@topk",
+        "@array", "@cms", "@cuckoo", "@tdigest", "@timeseries", "@topk",
         "client|import-source", "clusterscan", "cluster|cancelslotmigrations",
         "cluster|flushslot", "cluster|getslotmigrations", "cluster|migrateslots", "cluster|migration",
         "cluster|slot-stats", "cluster|syncslots",

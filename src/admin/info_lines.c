@@ -271,12 +271,16 @@ void info_sizes(const struct snapshot *s, struct buffer *out)
     }
 }
 
+static void info_module(struct buffer *out, const char *name, unsigned version)
+{
+    info_line(out, "module:name=%s,ver=%u,api=1,filters=0,usedby=[],using=[],options=[]", name, version);
+}
+
 void info_modules(const struct snapshot *s, struct buffer *out)
 {
     for (int code = 0; code < ITEM_TYPE_COUNT; code++) {
         const struct value_type *type = value_type_of(code);
-        if (type->module_name)
-            info_line(out, "module:name=%s,ver=%u,api=1,filters=0,usedby=[],using=[],options=[]",
-                      type->module_name, type->module_version);
+        if (type->module_name) info_module(out, type->module_name, type->module_version);
     }
+    info_module(out, "search", COMMAND_SEARCH_VERSION);
 }

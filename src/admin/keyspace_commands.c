@@ -3,6 +3,7 @@
  * test/blackbox/commands/server_commands_test.py. */
 #include "replication/primary/followers.h"
 #include "shard/control.h"
+#include "shard/script/libraries.h"
 #include "shard/tracking/tracking.h"
 #include "persist/shard/persist.h"
 
@@ -33,6 +34,8 @@ static void count_flushed(struct command_context *ctx, uint8_t db)
 static void flush(struct command_context *ctx, struct slice name, unsigned first, unsigned end)
 {
     for (unsigned db = first; db < end; db++) count_flushed(ctx, (uint8_t)db);
+    /* Without memory for the tombstones the indexes stay, and are empty. */
+    if (first == 0 && ctx->shard) libraries_delete_definitions(ctx->shard);
     followers_begin_all(ctx->shard);
     tracking_begin_flush(ctx->shard);
     KEYSPACE_EACH(partition, ctx->partitions)

@@ -26,6 +26,12 @@ uint64_t command_count_keys(const struct command_context *ctx, uint8_t db)
     return keys;
 }
 
+bool command_drops_documents(const struct command *command, const struct slice *argv, int argc)
+{
+    return command->categories & COMMAND_CATEGORY_SEARCH && argc == 3 && slice_is_word(argv[2], "DD") &&
+           strstr(command->name, "dropindex");
+}
+
 bool command_changes(const struct command_context *ctx, const struct partition *partition)
 {
     return partition->has_one_writer ? ctx->uses_home : command_sees(ctx, partition->id);

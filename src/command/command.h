@@ -33,7 +33,8 @@
 #include "store/mutate/mutate.h"
 
 /* The Redis that clients shall take us for. */
-#define COMMAND_REDIS_VERSION "8.4.0"
+#define COMMAND_REDIS_VERSION  "8.4.0"
+#define COMMAND_SEARCH_VERSION 80400 /* of its search module */
 
 struct command_context;
 struct key_window;
@@ -114,9 +115,21 @@ static inline bool command_sees(const struct command_context *ctx, unsigned part
     return !ctx->visible || bitmap_has(ctx->visible, partition);
 }
 
-/* KEYS, SCAN, DBSIZE and RANDOMKEY. */
+/* FT.DROPINDEX with DD. */
+bool command_drops_documents(const struct command *command, const struct slice *argv, int argc);
+
+/* Does it read or change keys in all partitions? */
+static inline bool command_spans_keyspace(const struct command *command, const struct slice *argv, int argc)
+{
+    if (LIKELY(command->route != COMMAND_ROUTE_ALL)) return command->route == COMMAND_ROUTE_SCAN;
+    return command->categories & COMMAND_CATEGORY_KEYSPACE || command->flags & COMMAND_SEARCHES ||
+           command_drops_documents(command, argv, argc);
+}
+
+/* KEYS, SCAN, DBSIZE, RANDOMKEY and searches. */
 static inline bool command_lists_keys(const struct command *command)
 {
+    if (command->flags & COMMAND_SEARCHES) return true;
     return (command->route == COMMAND_ROUTE_ALL || command->route == COMMAND_ROUTE_SCAN) &&
            command->categories & COMMAND_CATEGORY_KEYSPACE && !(command->flags & COMMAND_WRITE);
 }

@@ -194,9 +194,10 @@ static bool passes(const struct command *row, enum list_filter filter, struct sl
     switch (filter) {
     case FILTER_NONE: return true;
     case FILTER_MODULE:
-        return row->categories & (slice_equal(arg, SLICE("ReJSON")) ? COMMAND_CATEGORY_JSON
-                                  : slice_equal(arg, SLICE("bf"))   ? COMMAND_CATEGORY_BLOOM
-                                                                    : 0);
+        return row->categories & (slice_equal(arg, SLICE("ReJSON"))   ? COMMAND_CATEGORY_JSON
+                                  : slice_equal(arg, SLICE("bf"))     ? COMMAND_CATEGORY_BLOOM
+                                  : slice_equal(arg, SLICE("search")) ? COMMAND_CATEGORY_SEARCH
+                                                                      : 0);
     case FILTER_CATEGORY: return row->categories & category;
     case FILTER_PATTERN: return glob_match(arg, (struct slice){row->full_name, row->full_name_len}, true);
     }

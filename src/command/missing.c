@@ -9,7 +9,7 @@
 static const struct {
     const char *feature, *names;
 } missing[] = {
-    {"the search module", "ft. _ft. "},
+    {"this command of the search module", "ft. _ft. "},
     {"time series", "ts. "},
     {"cuckoo filters", "cf. "},
     {"count-min sketches", "cms. "},

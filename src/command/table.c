@@ -159,6 +159,7 @@ const char *command_flag_name(unsigned bit)
         "copies",
         "unmerged",
         "claims",
+        "searches",
     };
     _Static_assert(ARRAY_LEN(names) == COMMAND_FLAG_COUNT, "one name per flag");
     CHECK(bit < ARRAY_LEN(names));
@@ -181,7 +182,7 @@ const char *command_category_name(unsigned bit)
     static const char *const names[] = {
         "keyspace", "read",        "write",      "set",         "sortedset", "list",  "hash",  "string",
         "bitmap",   "hyperloglog", "geo",        "stream",      "pubsub",    "admin", "fast",  "slow",
-        "blocking", "dangerous",   "connection", "transaction", "scripting", "json",  "bloom",
+        "blocking", "dangerous",   "connection", "transaction", "scripting", "json",  "bloom", "search",
     };
     _Static_assert(ARRAY_LEN(names) == COMMAND_CATEGORY_COUNT, "one name per category");
     CHECK(bit < ARRAY_LEN(names));

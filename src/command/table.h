@@ -23,7 +23,7 @@ struct command_context; /* command/command.h */
 typedef void command_handler(struct command_context *ctx);
 
 /* Upper bounds, checked by the generator; for arrays indexed by command id and for stack space. */
-#define COMMAND_COUNT_MAX      512
+#define COMMAND_COUNT_MAX      576
 #define COMMAND_NAME_LEN_MAX   24 /* of one word; "container|sub" fits twice that plus one */
 #define COMMAND_KEY_RANGES_MAX 4
 
@@ -61,8 +61,9 @@ enum command_flag {
     COMMAND_COPIES = 1u << 28,        /* it may need far more memory than its request: shard/headroom.h */
     COMMAND_UNMERGED = 1u << 29,      /* refused while other nodes take writes, too */
     COMMAND_CLAIMS = 1u << 30,        /* gives something to one client only, which holds on one node only */
+    COMMAND_SEARCHES = 1u << 31,      /* reads the keys of all nodes by an index, perhaps in several steps */
 };
-#define COMMAND_FLAG_COUNT   31
+#define COMMAND_FLAG_COUNT   32
 #define COMMAND_HIDDEN_FIRST 19
 
 /* ACL categories, in the order of ACL CAT; a command's set has the implied ones (write, read, fast, slow
@@ -91,8 +92,9 @@ enum command_category {
     COMMAND_CATEGORY_SCRIPTING = 1u << 20,
     COMMAND_CATEGORY_JSON = 1u << 21,
     COMMAND_CATEGORY_BLOOM = 1u << 22,
+    COMMAND_CATEGORY_SEARCH = 1u << 23,
 };
-#define COMMAND_CATEGORY_COUNT 23
+#define COMMAND_CATEGORY_COUNT 24
 
 /* Which partitions a command needs; it runs on its session's shard. */
 enum command_route {

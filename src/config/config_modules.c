@@ -1,9 +1,9 @@
 /* The lines with which Redis 8, Redis Stack and Valkey's bundle load and configure their modules.
  *
- * JSON and Bloom filters are built in. The other bundled modules are loaded whether or not anybody uses them,
- * so they only get a warning. Any further module was chosen on purpose, and stops the start. So do the
- * directives for LDAP, which decide who may log in. Pure.
- * Tests: test/blackbox/config/config_files_test.py. */
+ * JSON, Bloom filters and search are built in. The other bundled modules are loaded whether or not anybody
+ * uses them, so they only get a warning. Any further module was chosen on purpose, and stops the start. So do
+ * the directives for LDAP, which decide who may log in. Pure. Tests:
+ * test/blackbox/config/config_files_test.py. */
 #include <stdio.h>
 #include <strings.h>
 
@@ -22,8 +22,8 @@ static const struct module {
     {"redisbloom", "cuckoo filters, count-min sketches, top-k or t-digests, but Bloom filters are built in",
      true},
     {"valkey_bloom", NULL, true},
-    {"redisearch", "search", false},
-    {"search", "search", false},
+    {"redisearch", NULL, false},
+    {"search", NULL, false},
     {"redistimeseries", "time series", false},
     {"redisgears", "RedisGears", false},
     {"redisgraph", "graphs", false},
@@ -89,7 +89,8 @@ bool config_module_load(struct load *load, const struct slice *words, size_t cou
     const struct module *module = find_module(words[0]);
     if (!module) {
         snprintf(load->reason, CONFIG_ERROR_MAX,
-                 "weft loads no modules. JSON and Bloom filters are built in. Remove this line if you need "
+                 "weft loads no modules. JSON, Bloom filters and search are built in. Remove this line if "
+                 "you need "
                  "no other");
         return false;
     }

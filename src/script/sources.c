@@ -108,6 +108,11 @@ const struct script_source *script_sources_find(const struct script_sources *sou
     return find(&sources->live, name);
 }
 
+size_t script_sources_count_code(const struct script_sources *sources)
+{
+    return place_of(&sources->live, SLICE(SOURCE_ALIAS_PREFIX));
+}
+
 const struct script_source *script_sources_after(const struct script_sources *sources, uint64_t id)
 {
     const struct script_source *first = NULL;
@@ -148,7 +153,8 @@ bool script_sources_put(struct script_sources *sources, struct script_source *co
     struct source_table *live = &sources->live;
     if (!reserve(live, count) || !reserve(&sources->tombstones, flushes ? live->count : 0)) return false;
     const uint64_t stamp = next_stamp(sources, now_us);
-    while (flushes && live->count) bury(sources, live->entries[live->count - 1], stamp);
+    for (size_t i = flushes ? script_sources_count_code(sources) : 0; i-- > 0;)
+        bury(sources, live->entries[i], stamp);
     for (size_t i = 0; i < count; i++) insert(sources, entries[i], stamp);
     return true;
 }

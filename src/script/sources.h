@@ -45,6 +45,24 @@ struct script_sources {
     _Atomic uint64_t version; /* rises with every change */
 };
 
+/* The definitions of search indexes and aliases (store/rdb/rdb_index.h) are kept with the libraries, so that
+ * they are stored and replicated alike. Their names have one of these prefixes, and thus come last. */
+#define SOURCE_ALIAS_PREFIX                                                                                  \
+    "\xff"                                                                                                   \
+    "a"
+#define SOURCE_INDEX_PREFIX                                                                                  \
+    "\xff"                                                                                                   \
+    "i"
+#define SOURCE_PREFIX_LEN 2
+
+static inline bool source_names_definition(struct slice name)
+{
+    return name.len >= SOURCE_PREFIX_LEN && name.ptr[0] == SOURCE_INDEX_PREFIX[0];
+}
+
+/* The live entries that come before the definitions. */
+size_t script_sources_count_code(const struct script_sources *sources);
+
 /* The caller frees it, unless it is put. NULL: no memory. */
 struct script_source *script_source_create(struct slice name, struct slice code);
 const struct script_source *script_sources_find(const struct script_sources *sources, struct slice name);
@@ -53,7 +71,7 @@ const struct script_source *script_sources_after(const struct script_sources *so
 
 /* Local changes, which win over all that is known here. False: no memory, and nothing has changed. */
 
-/* Takes over the entries, which replace those of the same names, or with `flushes` all others. */
+/* Takes over the entries, which replace those of the same names, or with `flushes` all other code. */
 bool script_sources_put(struct script_sources *sources, struct script_source *const *entries, size_t count,
                         bool flushes, int64_t now_us);
 bool script_sources_delete(struct script_sources *sources, struct slice name, int64_t now_us);

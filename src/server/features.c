@@ -15,6 +15,7 @@
 #include "persist/shard/persist.h"
 #include "replication/primary/followers.h"
 #include "replication/replica/replica.h"
+#include "search/shard/service.h"
 #include "shard/migrate/migrate.h"
 
 /* The order matters:
@@ -23,8 +24,21 @@
  * - A shard that has learned of a new home then looks at the load record which that home has.
  * - Records pass the sinks from last to first, so the WAL stores the timestamps that the cluster adds. */
 const struct service *const server_features[] = {
-    &load_service,      &replica_service,        &persist_service,  &peers_service,
-    &adopt_service,     &home_service,           &redirect_service, &forwarding_service,
-    &followers_service, &migrate_service,        &sentinel_service, &settings_service,
-    &backup_service,    &cluster_events_service, &loader_service,   NULL,
+    &load_service,
+    &replica_service,
+    &persist_service,
+    &peers_service,
+    &adopt_service,
+    &home_service,
+    &redirect_service,
+    &forwarding_service,
+    &followers_service,
+    &migrate_service,
+    &sentinel_service,
+    &settings_service,
+    &backup_service,
+    &cluster_events_service,
+    &loader_service,
+    &search_service,
+    NULL,
 };

@@ -34,13 +34,13 @@ struct relay_dot {
     uint8_t partition;
 };
 
-/* What the other nodes have answered to the CLIENT command at the head of a session's input, which then runs
- * here and adds this to its reply. All zero for any other command. */
+/* What the other nodes have answered to the CLIENT or FT command at the head of a session's input, which then
+ * runs here and adds this to its reply. All zero for any other command. */
 struct relay_answers {
     bool were_asked;
     int64_t count;       /* of clients that they have killed, unblocked, or accepted as a REDIRECT target */
     uint64_t link;       /* to that target's node */
-    struct buffer lines; /* of CLIENT LIST */
+    struct buffer lines; /* of CLIENT LIST; or the holders' replies to a search */
 };
 
 /* The entry of this node's copy of the home log that has to be committed before a reply is sent. */
@@ -63,6 +63,7 @@ struct session_relay {
     struct replica_shown replica_shown;
     uint64_t replica_generation; /* its command reads this one of the node's copy; 0: it does not */
     bool holds_replies;          /* its output has to pass service.check_reply */
+    bool is_part;                /* SESSION_PROXY: its command is one holder's part of another node's */
     bool is_restarted;           /* by wait_restart() */
     bool is_blocked;             /* its parked command blocks on the other node */
     bool may_be_served; /* that command is a pop which may be running there, so invalidations wait for it */

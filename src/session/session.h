@@ -161,6 +161,12 @@ struct scatter;
 struct session_relay;
 struct waiter;
 
+/* The work of a command that takes several steps, between which it holds no lock (service.prepare). */
+struct session_job {
+    bool (*step)(struct shard *shard, struct session_job *job); /* true: it needs its locks again */
+    void (*end)(struct shard *shard, struct session_job *job);
+};
+
 struct session {
     struct shard *shard;
     struct io_conn *conn;
@@ -185,6 +191,7 @@ struct session {
     struct scatter *scatter; /* asked, perhaps answered: the command at the head of its input takes it */
     struct carry *carry;     /* copied for the command at the head of its input, whose partitions it holds */
     struct headroom_claim *claim; /* the memory that this command waits for, or has set aside */
+    struct session_job *job;      /* of this command; or NULL */
     struct migration *migration;  /* of the MIGRATE at the head of its input */
     /* input */
     const char *input; /* this turn's bytes, or the tail's */
@@ -274,8 +281,14 @@ struct session *session_create(struct shard *shard, uint64_t id, int64_t now_us)
 void session_destroy(struct session *session);
 static inline bool session_is_quiet(const struct session *s)
 {
-    return bitmap_is_empty(&s->held) && !s->scatter && !s->waiter && !s->carry && !s->claim &&
+    return bitmap_is_empty(&s->held) && !s->scatter && !s->waiter && !s->carry && !s->claim && !s->job &&
            !s->watch_count && !s->subscribed.all.count;
+}
+
+static inline void session_end_job(struct session *s)
+{
+    if (UNLIKELY(s->job != NULL)) s->job->end(s->shard, s->job);
+    s->job = NULL;
 }
 
 /* Does its command hold all its partitions, while it copies a value or waits for memory? */

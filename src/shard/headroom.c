@@ -220,14 +220,13 @@ bool headroom_prepare(const struct command_context *ctx)
         clients_weigh(shard, session); /* its request may be as large as the value */
         if (missing_bytes(shard, (int64_t)needed) > 0 && !footprint_of(ctx).needs_its_keys &&
             blocks_eviction(ctx)) {
-            take_end(shard, session);
-            session->gathers_since_us = shard->now_monotonic_us;
+            take_set_aside(shard, session);
             return false;
         }
     }
     if (session->claim && !headroom_make_room(shard, session)) return false;
-    if (!session->claim || session->claim->fits)
-        session->carry = command_carry(ctx); /* or it may be refused */
+    const bool may_be_refused = session->claim && !session->claim->fits;
+    if (!may_be_refused) session->carry = command_carry(ctx);
     return true;
 }
 
@@ -281,4 +280,16 @@ bool headroom_prepare_frames(struct shard *shard, struct headroom_claim *claim)
     /* A slow link must not cause OOM errors where the policy may run out of keys. */
     if (!config_policy_evicts_any_key(shard->config.maxmemory_policy)) drop_claim(shard, claim);
     return true;
+}
+
+bool headroom_is_exceeded(const struct shard *shard)
+{
+    return is_bounded(shard) &&
+           memory_excess(shard) > (int64_t)share_bytes(SHARE_EVICTION_LAG, shard->config.maxmemory_bytes);
+}
+
+bool headroom_can_evict(struct shard *shard)
+{
+    uint16_t busy;
+    return memory_make_room(shard, &busy) != MEMORY_FULL;
 }

@@ -43,7 +43,7 @@ unsigned home_use_of_call(const struct home_keys *keys, const struct command *co
     case COMMAND_ROUTE_SCAN: return HOME_LISTED | HOME_ORDINARY;
     case COMMAND_ROUTE_ALL:
         if (home_is_about_code(command)) return home_has_everything(keys) ? HOME_CODE : 0;
-        if (!(command->categories & COMMAND_CATEGORY_KEYSPACE)) return 0;
+        if (!command_spans_keyspace(command, argv, argc)) return 0;
         if (!(command->flags & COMMAND_WRITE)) return HOME_LISTED | HOME_ORDINARY;
         return HOME_FLUSHED | HOME_ORDINARY | (keys->has_moving ? HOME_MOVING : 0);
     case COMMAND_ROUTE_SCATTER:
@@ -164,6 +164,7 @@ const char *home_access_begin(struct command_context *ctx, const struct session 
     if (session && session->in_multi && ctx->command->flags & COMMAND_UNQUEUED)
         use = 0; /* WATCH will refuse */
     if (session && session->spares_home && use & HOME_FLUSHED) use = 0;
+    if (session && relay_answers(session)->were_asked) use = 0; /* the holders have used the keys */
     if (lists_at_home(ctx, use)) use |= HOME_NAMED;
     *access =
         (struct home_access){.peers = ctx->env->peers, .now_ms = ctx->now_ms, .is_open = use & HOME_NEEDED};

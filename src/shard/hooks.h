@@ -41,6 +41,7 @@ size_t hooks_state_bytes(const struct node *node); /* of all services; they foll
 void hooks_start(struct shard *shard);
 unsigned hooks_bit(const struct node *node, const struct service *service) __attribute__((pure));
 void hooks_update(struct shard *shard); /* the set of active services has changed */
+bool hooks_prepare(struct command_context *ctx);
 bool hooks_delay_stop(const struct shard *shard);
 enum service_forward hooks_forward(struct shard *shard, struct session *session,
                                    const struct command *command, const struct slice *argv, int argc);

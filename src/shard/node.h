@@ -187,6 +187,15 @@ struct node_functions {
     uint64_t last_copy_id; /* script/function_copy.h */
 };
 
+/* What others know of the search indexes (search/shard/service.h). */
+struct node_search {
+    _Atomic(struct catalog *) catalog; /* NULL: there has been no index */
+    _Atomic uint64_t version;          /* of the sources, that it reflects */
+    _Atomic uint64_t spared_digest;    /* of home patterns that match no indexed key; or 0 */
+    _Atomic int64_t indexes, documents, failures, index_bytes;
+    _Atomic int64_t query_bytes; /* of running queries and of cursors */
+};
+
 /* What is loaded at the start (load.h), and what INFO tells of it later. */
 struct node_loading {
     struct load_plan *plan; /* NULL: nothing was there */
@@ -275,6 +284,7 @@ struct node {
     _Atomic uint64_t script_flushes;
     _Atomic bool has_flagged_scripts; /* false: no cached script begins with "#!lua" */
     struct node_functions functions;
+    struct node_search search;
     struct script_sources shared_scripts; /* those of SCRIPT LOAD, on a cluster member */
     _Atomic uint32_t script;              /* enum node_script; 0: none stands still */
     _Atomic uint64_t slowlog_next_ids[4], acl_log_next_id, refusals;

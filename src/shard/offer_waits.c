@@ -59,8 +59,7 @@ static void check_call(struct survey *survey, const struct command *command, con
     survey->bytes += meter_request_bytes(&(struct command_context){.argv = argv, .argc = argc});
     if (route == COMMAND_ROUTE_KEY || route == COMMAND_ROUTE_KEYS || is_script)
         command_keys(command, argv, (size_t)argc, &keys);
-    if (keys.unnamed || route == COMMAND_ROUTE_SCAN ||
-        (route == COMMAND_ROUTE_ALL && command->categories & COMMAND_CATEGORY_KEYSPACE) ||
+    if (keys.unnamed || command_spans_keyspace(command, argv, argc) ||
         (is_script && !eval_uses_only_its_keys(survey->shard, command, argv))) {
         check_slot(survey, RESERVATION_SLOT_ANY);
         survey->may_cause_offer |= writes;

@@ -133,6 +133,13 @@ void shard_skip_expiry(struct shard *shard)
 
 /* ---- hooks with results ---- */
 
+bool hooks_prepare(struct command_context *ctx)
+{
+    for (const struct service *const *at = ctx->shard->node->services; *at; at++)
+        if ((*at)->prepare && !(*at)->prepare(ctx)) return false;
+    return true;
+}
+
 bool hooks_delay_stop(const struct shard *shard)
 {
     for (const struct service *const *at = shard->node->services; *at; at++)

@@ -61,6 +61,9 @@ struct service {
     bool (*session_outlives_stop)(const struct session *session); /* do not close it with the clients */
     /* The entries above `id` are new (script/libraries.h). All partitions are held. */
     void (*sources_changed)(struct shard *shard, enum source_kind kind, uint64_t id);
+    /* Before the handler of a request with COMMAND_SEARCHES, with its locks. False: it has a session.job, and
+     * is prepared again after that. */
+    bool (*prepare)(struct command_context *ctx);
     /* A command has changed the session's subscriptions. Locks are held. */
     void (*subscriptions_changed)(struct session *session);
     /* tracking_invalidate() for a client of another node. It must only buffer: locks are held. */

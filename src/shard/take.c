@@ -211,6 +211,12 @@ void take_revoke(struct shard *shard, struct session *session)
     if (session->gathers_since_us && session != shard->executing) take_give_up(shard, session);
 }
 
+void take_set_aside(struct shard *shard, struct session *session)
+{
+    take_end(shard, session);
+    session->gathers_since_us = shard->now_monotonic_us;
+}
+
 bool take_has_held(const struct shard *shard)
 {
     return shard->holders != 0;
@@ -221,6 +227,7 @@ void take_give_up(struct shard *shard, struct session *session)
     session->gathers_since_us = 0;
     if (session->phase == SESSION_ADMITTED) session->phase = SESSION_NEW;
     headroom_release(shard, session);
+    session_end_job(session);
     take_end(shard, session);
 }
 

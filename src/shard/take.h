@@ -56,6 +56,8 @@ void take_all_free(struct shard *shard, struct session *session);
 void take_revoke(struct shard *shard, struct session *session);
 /* Releases the locks that it has collected. Its command then passes all stages again. */
 void take_give_up(struct shard *shard, struct session *session);
+/* Releases its locks for some iterations, in which its command counts as collecting them. */
+void take_set_aside(struct shard *shard, struct session *session);
 bool take_has_held(const struct shard *shard); /* does an operation keep partitions across iterations? */
 /* Gives back all that the session holds, but for what take_keep keeps. */
 void take_end(struct shard *shard, struct session *session);

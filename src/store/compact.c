@@ -73,8 +73,10 @@ bool partition_compact_some(struct partition *partition, uint32_t *work)
         at->keyspace++;
         at->hand = 0;
     }
+    const bool has_ended = at->keyspace == partition->databases &&
+                           (!partition->derived || partition->derived->compact_some(partition, work));
     CHECK(slab->used_bytes == used_bytes);
-    if (at->keyspace < partition->databases) return true;
+    if (!has_ended) return true;
     slab_compaction_end(slab, at->sequence == partition->sequence);
     at->running = false;
     return false;

@@ -164,6 +164,7 @@ bool entry_insert(struct entry *entry, enum item_type type, enum item_representa
     }
     partition->creation = partition->sequence + 1;
     entry_at(entry, partition, slot);
+    derived_note(entry, DERIVED_WRITTEN); /* a load emits no record */
     entry_notify(entry, CONFIG_EVENT_NEW, "new");
     return true;
 }
@@ -202,6 +203,7 @@ void entry_remove(struct entry *entry)
 {
     struct partition *partition = entry->partition;
     struct keyspace *keyspace = partition_keyspace(partition, entry->key.db);
+    derived_note(entry, DERIVED_REMOVED);
     entry_free_value(entry);
     if (item_has_expiry(entry->item)) {
         entry_unfile(entry);
@@ -438,6 +440,13 @@ static void tell_trackers(const struct entry *entry, enum record_op op, const st
                                           reason == RECORD_EXPIRED || reason == RECORD_EVICTED);
 }
 
+static enum derived_change derived_change_of(enum record_op op)
+{
+    if (op == RECORD_FLUSH || op == RECORD_SWAP) return DERIVED_CLEARED;
+    if (op == RECORD_KEY_DELETE) return DERIVED_REMOVED;
+    return op == RECORD_KEY_EXPIRE ? DERIVED_TTL : DERIVED_WRITTEN;
+}
+
 static __attribute__((noinline)) void tell_sink(struct entry *entry, enum record_op op,
                                                 const struct slice *args, int args_count)
 {
@@ -449,6 +458,7 @@ static __attribute__((noinline)) void tell_all(struct entry *entry, enum record_
 {
     const struct partition *partition = entry->partition;
     usage_note_change(entry);
+    derived_note(entry, derived_change_of(op));
     if (partition->env->is_muted) return;
     if (partition->follows) tell_followers(entry, op, name_of(entry));
     if (partition_is_tracked(partition)) tell_trackers(entry, op, args);
@@ -462,7 +472,8 @@ void entry_emit(struct entry *entry, enum record_op op, const struct slice *args
     struct store_env *env = partition->env;
     partition->sequence++;
     env->stats.dirty++;
-    if (UNLIKELY(partition->follows || partition_is_tracked(partition) || usage_times_changes(env->config)))
+    if (UNLIKELY(partition->follows || partition_is_tracked(partition) || partition->is_observed ||
+                 usage_times_changes(env->config)))
         tell_all(entry, op, args, args_count);
     else if (env->record_sink && !env->is_muted)
         tell_sink(entry, op, args, args_count);

@@ -3,6 +3,7 @@
 #define WEFT_STORE_INTERNAL_H
 
 #include "base/mutant.h"
+#include "store/derived.h"
 #include "store/keyspace.h"
 #include "store/mutate/mutate.h"
 

@@ -56,6 +56,7 @@ void partition_destroy(struct partition *partition)
 {
     follow_destroy(partition->follows);
     free(partition->last_changes);
+    if (partition->derived) partition->derived->destroy(partition);
     slab_destroy(&partition->slab);
     if (partition->others) free(partition_others(partition));
 }

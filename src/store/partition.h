@@ -208,6 +208,7 @@ struct partition {
     uint16_t databases;
     bool has_one_writer;                             /* its keys have no dots, even on a cluster member */
     _Atomic bool is_tracked;                         /* clients may cache its keys; set by any shard */
+    bool is_observed;                                /* `derived` has to learn of changes */
     uint8_t keyspace_of_db[PARTITION_DATABASES_MAX]; /* SWAPDB exchanges two of these */
     _Alignas(64) _Atomic uint64_t holder; /* who has it now, and who waits (shard/take.h); 0: free */
     struct store_env *env;                /* the holder's; NULL while nobody holds it */
@@ -231,6 +232,7 @@ struct partition {
     _Atomic bool may_evict;    /* read without the lock, it is a hint */
 
     struct last_changes *last_changes; /* last_changes.h; or NULL */
+    struct derived *derived;           /* derived.h; or NULL */
 } __attribute__((aligned(64)));
 
 static inline struct keyspace *partition_keyspace_at(struct partition *partition, unsigned keyspace)

@@ -147,7 +147,7 @@ static bool free_some(struct partition *partition, struct pending *pending, uint
 static bool reset(struct partition *partition)
 {
     struct slab *slab = &partition->slab;
-    if (slab->held_bytes > RESET_MAX || partition->kept_bytes) return false;
+    if (slab->held_bytes > RESET_MAX || partition->kept_bytes || derived_bytes(partition)) return false;
     for (uint16_t db = 0; db < partition->databases; db++)
         if (table_count(&partition_keyspace(partition, (uint8_t)db)->table)) return false;
     if (slab_has_pins(slab)) return false;

@@ -193,7 +193,7 @@ bool partition_verify(const struct partition *partition, char *complaint, size_t
         .partition = (struct partition *)(uintptr_t)partition, .complaint = complaint, .size = size};
     for (unsigned number = 0; number < partition->databases; number++) verify_keyspace(&v, number);
     verify_wheel(&v);
-    uint64_t used = slab_live_bytes(&partition->slab) - partition->kept_bytes;
+    uint64_t used = slab_live_bytes(&partition->slab) - partition->kept_bytes - derived_bytes(partition);
     if (partition->pending ? used <= v.bytes : used != v.bytes)
         complain(&v, "%llu bytes are in use, what is there takes %llu", (unsigned long long)used,
                  (unsigned long long)v.bytes);

@@ -132,6 +132,7 @@ enum hole_kind {
     HOLE_LEAST_PAIR, /* WAITAOF */
     HOLE_TOKEN,
     HOLE_CLIENTS, /* they go to relay.answers */
+    HOLE_PARTS,   /* likewise: see searches.c */
     HOLE_SETTLED, /* they go to writes_end_settling() */
     HOLE_CONCATENATION,
     HOLE_RANDOM,
@@ -515,8 +516,8 @@ struct forward_plan {
     bool parks;
 };
 
-bool plan_has_keys(const struct command *command); /* named ones, or all */
-bool plan_uses_keys(const struct session *session, const struct command *command);
+bool plan_has_keys(const struct forward_call *call); /* named ones, or all */
+bool plan_uses_keys(const struct session *session, const struct forward_call *call);
 unsigned plan_holder(const struct forward_shard *own, const struct forward_client *client,
                      unsigned partition);
 void plan_make(const struct forward_shard *own, const struct forward_client *client,
@@ -583,6 +584,18 @@ bool listing_hides_home(const struct forward_shard *own); /* for command_context
 uint64_t replica_reads_find_copy(const struct forward_shard *own, const struct forward_client *client,
                                  const struct forward_call *call);
 enum service_reply replica_reads_check_reply(struct forward_shard *own, struct forward_client *client);
+
+/* ---- searches.c ---- */
+static inline bool searches_use_parts(const struct command *command)
+{
+    return command->categories & COMMAND_CATEGORY_SEARCH;
+}
+/* After window_open(), in place of window_add(). */
+enum service_forward searches_ask(struct forward_client *client, const struct forward_plan *plan);
+void searches_take(struct forward_client *client, const struct forward_hole *hole,
+                   const struct slice *replies);
+/* True: no index has a home key, so a search does not depend on the home. */
+bool searches_spare_home(const struct forward_shard *own, const struct command *command);
 
 /* ---- code.c ---- */
 void code_changed(struct shard *shard, enum source_kind kind, uint64_t id);

@@ -5,10 +5,9 @@
 #include "command/exec_conditions.h"
 #include "json/command/mset.h"
 
-static bool spans_keyspace(const struct command *command)
+static bool spans_keyspace(const struct forward_call *call)
 {
-    return command->route == COMMAND_ROUTE_SCAN ||
-           (command->route == COMMAND_ROUTE_ALL && command->categories & COMMAND_CATEGORY_KEYSPACE);
+    return command_spans_keyspace(call->command, call->argv, call->argc);
 }
 
 static bool names_keys(const struct command *command)
@@ -23,15 +22,16 @@ static bool may_write(const struct command *command)
            (command->route == COMMAND_ROUTE_SCRIPT && !(command->flags & COMMAND_READONLY));
 }
 
-bool plan_has_keys(const struct command *command)
+bool plan_has_keys(const struct forward_call *call)
 {
-    return names_keys(command) || spans_keyspace(command);
+    return names_keys(call->command) || spans_keyspace(call);
 }
 
-bool plan_uses_keys(const struct session *session, const struct command *command)
+bool plan_uses_keys(const struct session *session, const struct forward_call *call)
 {
+    const struct command *command = call->command;
     if (session->in_multi) return command->flags & COMMAND_RUNS_QUEUE && !session->multi.dirty;
-    return plan_has_keys(command) || (command->route == COMMAND_ROUTE_CHANNEL && session->messages.need_log);
+    return plan_has_keys(call) || (command->route == COMMAND_ROUTE_CHANNEL && session->messages.need_log);
 }
 
 /* Watched keys are read where they are watched: a lagging replica would hide a change from both. */
@@ -107,10 +107,10 @@ static uint64_t watching_nodes(const struct forward_shard *own, const struct for
 
 /* With all keys at home, a listing needs no partition. */
 static bool needs_all_partitions(const struct forward_plan *plan, const struct forward_shard *own,
-                                 const struct command *command)
+                                 const struct forward_call *call)
 {
     const bool lists_at_home = home_has_everything(own->home_keys) && plan->home_use & HOME_NEEDED;
-    return spans_keyspace(command) && !(lists_at_home && command_lists_keys(command));
+    return spans_keyspace(call) && !(lists_at_home && command_lists_keys(call->command));
 }
 
 static void plan_transaction(const struct forward_shard *own, const struct forward_client *client,
@@ -122,9 +122,9 @@ static void plan_transaction(const struct forward_shard *own, const struct forwa
     bool spans = false;
     plan->hole = (struct forward_hole){.kind = HOLE_EXEC, .number = 1};
     for (const struct session_queued *q = multi->items; q < multi->items + multi->count; q++) {
-        if (names_keys(q->command))
-            add_keys(own, &(struct forward_call){q->command, q->argv, q->argc}, &plan->partitions);
-        spans |= needs_all_partitions(plan, own, q->command);
+        const struct forward_call queued = {q->command, q->argv, q->argc};
+        if (names_keys(q->command)) add_keys(own, &queued, &plan->partitions);
+        spans |= needs_all_partitions(plan, own, &queued);
         stays |= transaction_needs_entry_node(client->session, q);
         plan->hole.number += transaction_is_sent(client->session, q);
         plan->hole.writes |= may_write(q->command) || q->command->route == COMMAND_ROUTE_CHANNEL;
@@ -179,7 +179,10 @@ static void plan_span(const struct forward_shard *own, const struct forward_clie
     plan->kind = PLAN_SPAN;
     plan->is_alone = true;
     plan->partitions = client->proxy.flags & REQUEST_SPANS ? client->proxy.partitions : bitmap_all();
-    if (peers_redirects(client->session)) plan->partitions = own->map->served;
+    if (searches_use_parts(call->command))
+        plan->hole.kind = HOLE_PARTS;
+    else if (peers_redirects(client->session))
+        plan->partitions = own->map->served;
     if (strcmp(call->command->full_name, "dbsize") == 0) plan->hole.kind = HOLE_SUM;
     if (handler == cmd_keys) plan->hole.kind = HOLE_CONCATENATION;
     if (handler == cmd_randomkey) plan->hole.kind = HOLE_RANDOM;
@@ -259,6 +262,10 @@ void plan_make(const struct forward_shard *own, const struct forward_client *cli
         plan->kind = PLAN_WHOLE;
         plan->node = own->home;
         plan->nodes = forward_bit(own->home);
+        /* A cursor has to be on the client's node. */
+        plan->is_alone |= command->handler == cmd_ft_aggregate ||
+                          (client->relay.is_part && command->flags & COMMAND_SEARCHES);
+        if (plan->is_alone && command->flags & COMMAND_SEARCHES) plan->hole.kind = HOLE_PARTS;
     } else if (LIKELY(command->route == COMMAND_ROUTE_KEY && command->key_first < call->argc)) {
         const unsigned partition = plan_partition(call->argv[command->key_first]);
         bitmap_add(&plan->partitions, partition);
@@ -268,7 +275,7 @@ void plan_make(const struct forward_shard *own, const struct forward_client *cli
         if (!plan->node) plan->problem = PLAN_NO_HOLDER;
     } else if (command->flags & COMMAND_RUNS_QUEUE) {
         plan_transaction(own, client, call, plan);
-    } else if (spans_keyspace(command)) {
+    } else if (spans_keyspace(call)) {
         plan_span(own, client, call, plan);
     } else {
         plan_keys(own, client, call, plan);

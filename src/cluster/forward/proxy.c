@@ -234,6 +234,7 @@ static void become_client(const struct forward_shard *own, struct session *sessi
     session->home_written = request->writes.home_index;
     session->awaited_nodes = request->awaited_nodes;
     session->visible = NULL;
+    session->relay->is_part = request->flags & REQUEST_SPANS;
     session->spares_home = (request->flags & (REQUEST_SPANS | REQUEST_FLUSHES_HOME)) == REQUEST_SPANS;
     session->commands = 0;
     session->last_active_us = session->way.received_us = shard_monotonic_us(own->shard);

@@ -19,10 +19,11 @@ static enum service_forward await_window(struct session *session)
 }
 
 /* May it run before earlier commands have been answered? */
-static bool joins_window(const struct forward_client *client, const struct command *command)
+static bool joins_window(const struct forward_client *client, const struct forward_call *call)
 {
+    const struct command *command = call->command;
     if (window_is_full(client)) return false;
-    if (plan_uses_keys(client->session, command))
+    if (plan_uses_keys(client->session, call))
         return client->window->tracks == tracking_notes_reads(client->session);
     return command->handler == cmd_ping || command->handler == cmd_echo || command->handler == cmd_multi ||
            command->handler == cmd_client_caching;
@@ -273,6 +274,7 @@ static enum service_forward send_away(struct forward_shard *own, struct forward_
     client->relay.may_be_served = plan->hole.writes && call->command->flags & COMMAND_BLOCKING;
     plan->hole.nodes = plan->nodes;
     plan->hole.needs_home = plan->home_use & HOME_NEEDED;
+    if (plan->hole.kind == HOLE_PARTS) return searches_ask(client, plan);
     if (MUTANT(forward_repeats_write) && !is_prepared && !buffer_len(&client->window->holes))
         return window_add(client, plan->hole, true);
     return window_add(client, plan->hole, plan->parks);
@@ -477,10 +479,11 @@ enum service_forward route_command(struct shard *shard, struct session *session,
     const struct forward_call call = {command, argv, argc};
     const enum service_forward obstacle = messages_prepare(own, session, &call);
     if (UNLIKELY(obstacle != SERVICE_RUNS_HERE)) return obstacle;
-    const bool uses_keys = plan_uses_keys(session, command);
+    const bool uses_keys = plan_uses_keys(session, &call);
     const uint64_t asked_nodes =
         UNLIKELY(command->container != NULL) ? other_clients_nodes(own, session, &call) : 0;
-    if (!session->relay && !asked_nodes && (!own->is_partial || !uses_keys || peers_redirects(session)) &&
+    if (!session->relay && !asked_nodes &&
+        (!own->is_partial || !uses_keys || (peers_redirects(session) && !searches_use_parts(command))) &&
         !uses_token(own, session, command) && !needs_far_write(own, session, &call) &&
         (!own->home_keys || home_routes_is_local(own, home_routes_use(own, session, &call))))
         return SERVICE_RUNS_HERE;
@@ -494,7 +497,8 @@ enum service_forward route_command(struct shard *shard, struct session *session,
     client->relay.replica_generation =
         UNLIKELY(session_asks_for_replica(session)) ? replica_reads_find_copy(own, client, &call) : 0;
     if (client->relay.replica_generation || runs_at_once(own, client, &call)) return SERVICE_RUNS_HERE;
-    if (client->window && !joins_window(client, command)) return await_window(session);
+    if (client->window && !joins_window(client, &call)) return await_window(session);
+    if (UNLIKELY(client->relay.answers.were_asked) && searches_use_parts(command)) return SERVICE_RUNS_HERE;
     if (!client->relay.is_restarted) {
         client->relay.timeout_us = 0;
         buffer_clear(&client->positions);

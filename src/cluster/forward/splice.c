@@ -207,6 +207,7 @@ static void put_parts(struct splice *splice, const struct forward_hole *hole)
     case HOLE_LEAST_PAIR: put_least_pair(splice, hole); break;
     case HOLE_TOKEN: put_token(splice, hole); break;
     case HOLE_CLIENTS:
+    case HOLE_PARTS:
     case HOLE_SETTLED: break; /* they are silent */
     case HOLE_MGET:
     case HOLE_CONCATENATION: put_array(splice, hole); break;
@@ -238,6 +239,7 @@ static void fill(struct splice *splice, const struct forward_hole *hole)
     }
     if (hole->kind == HOLE_CLIENTS)
         other_clients_take(splice->own, forward_client_of(splice->session), splice->parts);
+    if (hole->kind == HOLE_PARTS) searches_take(forward_client_of(splice->session), hole, splice->parts);
     if (hole->kind == HOLE_SETTLED)
         writes_end_settling(forward_client_of(splice->session), hole->nodes, splice->parts);
     if (hole->is_silent) return;

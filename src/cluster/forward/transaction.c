@@ -19,7 +19,8 @@ static bool runs_anywhere(const struct command *command)
 /* A proxy has got only what its own entry node has sent. */
 bool transaction_needs_entry_node(const struct session *session, const struct session_queued *queued)
 {
-    return !(session->flags & SESSION_PROXY) && !plan_has_keys(queued->command) &&
+    return !(session->flags & SESSION_PROXY) &&
+           !plan_has_keys(&(struct forward_call){queued->command, queued->argv, queued->argc}) &&
            !runs_anywhere(queued->command);
 }
 

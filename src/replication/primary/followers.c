@@ -4,6 +4,7 @@
 
 #include "session/waiter.h"
 #include "replication/primary/followers_internal.h"
+#include "replication/primary/definitions.h"
 #include "shard/script/libraries.h"
 #include "shard/sink.h"
 
@@ -113,22 +114,37 @@ static void say_all_libraries(struct feed_unit *unit, const struct script_source
     rdb_writer_free(&payload);
 }
 
+static void say_library(struct feed_unit *unit, const struct script_source *source)
+{
+    if (source->is_tombstone)
+        feed_unit_say(unit, 0, (const struct slice[]){SLICE("FUNCTION"), SLICE("DELETE"), source->name}, 3);
+    else
+        feed_unit_say(
+            unit, 0, (const struct slice[]){SLICE("FUNCTION"), SLICE("LOAD"), SLICE("REPLACE"), source->code},
+            4);
+}
+
 static void take_sources(struct shard *shard, enum source_kind kind, uint64_t id)
 {
     if (kind != SOURCE_LIBRARY || !followers_state(shard)->feeds) return;
     const struct script_sources *sources = libraries_sources(shard_node(shard), kind);
-    const struct script_source *first = script_sources_after(sources, id);
-    const bool shows = sources->last_id > id + 1 || !first->is_tombstone || first->has_replaced;
-    struct feed_unit *unit = shows ? open_unit(shard, followers_of(shard_node(shard))) : NULL;
+    const struct script_source *library = NULL;
+    size_t libraries = 0;
+    bool shows = false;
+    for (const struct script_source *at = script_sources_after(sources, id); at; at = at->newer) {
+        shows |= !at->is_tombstone || at->has_replaced;
+        if (source_names_definition(at->name)) continue;
+        library = at;
+        libraries++;
+    }
+    struct feed_unit *unit =
+        shows || libraries > 1 ? open_unit(shard, followers_of(shard_node(shard))) : NULL;
     if (!unit) return;
-    if (sources->last_id > id + 1)
+    if (libraries > 1)
         say_all_libraries(unit, sources);
-    else if (first->is_tombstone)
-        feed_unit_say(unit, 0, (const struct slice[]){SLICE("FUNCTION"), SLICE("DELETE"), first->name}, 3);
-    else
-        feed_unit_say(unit, 0,
-                      (const struct slice[]){SLICE("FUNCTION"), SLICE("LOAD"), SLICE("REPLACE"), first->code},
-                      4);
+    else if (library && (!library->is_tombstone || library->has_replaced))
+        say_library(unit, library);
+    feed_definitions(unit, sources, id);
     sink_set_dirty(shard, &followers_service);
 }
 

@@ -57,7 +57,7 @@ static struct search_value calculate(enum expression_operator how, struct search
     case OPERATOR_ADD: return value_of_number(x + y);
     case OPERATOR_SUBTRACT: return value_of_number(x - y);
     case OPERATOR_MULTIPLY: return value_of_number(x * y);
-    case OPERATOR_DIVIDE: return value_of_number(x / y);
+    case OPERATOR_DIVIDE: return value_of_number(y == 0 ? NAN : x / y);
     case OPERATOR_MODULO: return value_of_number(fmod(x, y));
     default: DCHECK(how == OPERATOR_POWER); return value_of_number(pow(x, y));
     }

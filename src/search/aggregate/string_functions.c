@@ -38,7 +38,7 @@ static struct search_value call_substr(const struct function_call *call)
     offset = trunc(offset);
     count = trunc(count);
     offset = offset < 0 ? fmax(len + offset, 0) : fmin(offset, len);
-    count = count < 0 ? fmax(len - offset + count + 1, 0) : fmin(count, len - offset);
+    count = count < 0 ? fmax(len - offset + count, 0) : fmin(count, len - offset);
     return value_of_string((struct slice){text.ptr + (size_t)offset, (size_t)count});
 }
 

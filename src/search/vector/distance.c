@@ -1,5 +1,6 @@
-/* Queries and their exact distances. Sums are doubles in eight lanes, added in a fixed order, and the build forbids
- * fused multiply-add, so every CPU gives the same bits. Only FLOAT64 can overflow or underflow a sum. */
+/* Queries and their exact distances. Sums are doubles in eight lanes, added in a fixed order, and the build
+ * forbids fused multiply-add, so every CPU gives the same bits. Only FLOAT64 can overflow or underflow a
+ * sum. */
 #include <math.h>
 
 #include "base/check.h"

@@ -8,8 +8,8 @@
 #define MAGNITUDE_MIN 0x1p-100F
 #define MAGNITUDE_MAX 0x1p100F
 
-/* This share of a vector's length is added to its error. It covers the float arithmetic here (under 3e-6) and the
- * far smaller rounding errors of vector_distance(). */
+/* This share of a vector's length is added to its error. It covers the float arithmetic here (under 3e-6) and
+ * the far smaller rounding errors of vector_distance(). */
 #define ERROR_MARGIN 1e-5
 
 size_t vector_code_bytes(struct vector_shape shape)

@@ -1,7 +1,7 @@
 /* Bounds distances from below by codes, one stripe at a time.
  *
- * Let q and x be the vectors, and q' and x' what their codes hold. By the Cauchy-Schwarz inequality, q'·x' is at most
- * the product over the stripes read so far, plus the product of the lengths of the two tails. Then:
+ * Let q and x be the vectors, and q' and x' what their codes hold. By the Cauchy-Schwarz inequality, q'·x' is
+ * at most the product over the stripes read so far, plus the product of the lengths of the two tails. Then:
  *
  *   L2       |q - x| >= |q' - x'| - error(q) - error(x), where |q' - x'|² = |q'|² + |x'|² - 2 q'·x'
  *   COSINE   the same, since the distance is |q - x|² / 2 for vectors of length 1
@@ -28,7 +28,8 @@ struct scan {
     int32_t dots[VECTOR_BATCH_MAX]; /* for each of `rows`, over the stripes so far */
 };
 
-/* A lower bound of the distance for IP, and otherwise of |q' - x'|², if the digits' product is at most `dot`. */
+/* A lower bound of the distance for IP, and otherwise of |q' - x'|², if the digits' product is at most
+ * `dot`. */
 static inline double estimate(const struct scan *scan, const struct vector_code *code, int32_t dot)
 {
     const double product = scan->scale * code->scale * dot, norm = code->norm, error = code->error;

@@ -27,8 +27,8 @@ static inline uint32_t vector_stripe_length(struct vector_shape shape, uint32_t 
     return shape.dimensions - first < VECTOR_STRIPE ? shape.dimensions - first : VECTOR_STRIPE;
 }
 
-/* These read the stripe that starts at element `first`, and pad it with zeros to whole blocks. They return the
- * padded length. Only FLOAT64 is rounded as a float, possibly to infinity. */
+/* These read the stripe that starts at element `first`, and pad it with zeros to whole blocks. They return
+ * the padded length. Only FLOAT64 is rounded as a float, possibly to infinity. */
 uint32_t vector_read_floats(struct vector_shape shape, const void *blob, uint32_t first, float *restrict out);
 uint32_t vector_read_doubles(struct vector_shape shape, const void *blob, uint32_t first,
                              double *restrict out);

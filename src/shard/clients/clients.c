@@ -319,6 +319,7 @@ static bool give_up_all(struct shard *shard, struct session *s)
 {
     struct bitmap256 wanted = {0};
     headroom_release(shard, s);
+    session_end_job(s);
     migrate_end(s);
     if (!wait_forget(shard, s)) return false;
     if (s->watch_count || s->subscribed.all.count) {

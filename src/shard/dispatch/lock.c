@@ -37,11 +37,12 @@ static __attribute__((noinline)) enum stage lock_partition(struct shard *shard, 
     return lock_one(shard, session, request, argv, partition, false);
 }
 
-/* False: it waits for a partition, or for the memory that it has claimed. */
+/* False: it waits for a partition, for the memory that it has claimed, or for its job. */
 static bool take_wanted(struct shard *shard, struct session *session, struct bitmap256 *wanted, bool changes)
 {
     if (session_is_preparing(session)) return true;
-    if (UNLIKELY(session->claim != NULL) && !headroom_make_room(shard, session)) {
+    if (UNLIKELY(session->claim && !headroom_make_room(shard, session)) ||
+        UNLIKELY(session->job && !session->job->step(shard, session->job))) {
         shard_wait_in(&shard->turn_waiters, session, SESSION_WAITS_TURN);
         return false;
     }
@@ -127,12 +128,17 @@ enum stage lock_several(struct shard *shard, struct session *session, const stru
     if (offer_waits_delay(shard, request)) return STAGE_WAITS;
     dispatch_context(shard, session, request->command, argv, (int)request->argc);
     if (carry(shard, session, may_need_room) == STAGE_WAITS) return STAGE_WAITS;
+    if (UNLIKELY(request->command->flags & COMMAND_SEARCHES) && !hooks_prepare(&shard->ctx)) {
+        take_set_aside(shard, session);
+        return stage_wait(session, &shard->turn_waiters, SESSION_WAITS_TURN);
+    }
     shard->env.carry = session->carry;
     shard->ctx.window = has_window ? &window : NULL;
     run_command(shard, session);
     shard->ctx.window = NULL;
     shard->env.carry = NULL;
     headroom_release(shard, session);
+    session_end_job(session);
     bool waits = UNLIKELY(shard->env.has_effects) && wait_unit_ends(shard, &session->held);
     take_end(shard, session);
     return waits ? STAGE_WAITS : STAGE_DONE;

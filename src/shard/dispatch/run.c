@@ -21,7 +21,10 @@ void dispatch_context(struct shard *shard, struct session *session, const struct
     run_fill_context(shard, session, command, argv, argc);
     ctx->partition = NULL;
     if (LIKELY(command->route != COMMAND_ROUTE_ALL && command->route != COMMAND_ROUTE_SCAN)) return;
-    ctx->visible = session->visible ? session->visible : home_visible(ctx);
+    /* A client of Redis Cluster lists the keys of one primary, but searches those of all. */
+    const bool is_narrowed = session->visible && (!(command->categories & COMMAND_CATEGORY_SEARCH) ||
+                                                  session->flags & SESSION_PROXY);
+    ctx->visible = is_narrowed ? session->visible : home_visible(ctx);
     if (command->route == COMMAND_ROUTE_SCAN) ctx->scan_partitions = dispatch_scannable(&session->held, argv);
 }
 

@@ -13,10 +13,9 @@
 static bool is_served(const struct shard *shard, const struct command *command, const struct slice *argv,
                       int argc)
 {
-    const bool spans = (command->route == COMMAND_ROUTE_ALL || command->route == COMMAND_ROUTE_SCAN) &&
-                       command->categories & COMMAND_CATEGORY_KEYSPACE;
     if (home_has_everything(shard->ctx.home_keys) && command_lists_keys(command)) return true;
-    if (spans) return shard->config.cluster_enabled || bitmap_covers(*shard->ctx.served, bitmap_all());
+    if (command_spans_keyspace(command, argv, argc))
+        return shard->config.cluster_enabled || bitmap_covers(*shard->ctx.served, bitmap_all());
     return dispatch_is_served(shard, command, argv, argc);
 }
 

@@ -236,7 +236,8 @@ static void delete_library(struct change *change)
     struct command_context *ctx = change->ctx;
     struct script_sources *sources = &ctx->shard->node->functions.sources;
     const uint64_t id = sources->last_id;
-    if (!script_sources_delete(sources, ctx->argv[2], shard_now_us(ctx->shard))) {
+    if (!source_names_definition(ctx->argv[2]) &&
+        !script_sources_delete(sources, ctx->argv[2], shard_now_us(ctx->shard))) {
         lack_memory(change);
         return;
     }
@@ -265,7 +266,7 @@ void cmd_function_flush(struct command_context *ctx)
         command_error_subcommand(ctx);
     } else if (ctx->argc == 3 && !command_arg_is(ctx, 2, "SYNC") && !command_arg_is(ctx, 2, "ASYNC")) {
         reply_error(ctx->reply, "ERR FUNCTION FLUSH only supports SYNC|ASYNC option");
-    } else if (!libraries_delete_all(ctx->shard)) {
+    } else if (!libraries_delete_code(ctx->shard)) {
         command_out_of_memory(ctx);
     } else {
         functions_count(ctx->shard);
@@ -337,8 +338,8 @@ static void list_libraries(struct change *change)
     bool with_code = false;
     uint64_t count = 0;
     if (!read_list_options(ctx, &pattern, &with_code)) return;
-    const size_t mark = reply_defer(ctx->reply, sources->live.count);
-    for (size_t i = 0; i < sources->live.count; i++) {
+    const size_t mark = reply_defer(ctx->reply, script_sources_count_code(sources));
+    for (size_t i = 0; i < script_sources_count_code(sources); i++) {
         const struct script_source *source = sources->live.entries[i];
         if (pattern && !glob_match(*pattern, source->name, true)) continue;
         reply_library(ctx->reply, script_registry_library(change->registry, source->name),

@@ -51,12 +51,12 @@ static void unload(struct node_functions *all)
 void functions_count(struct shard *shard)
 {
     struct node_functions *all = &shard->node->functions;
-    if (!all->sources.live.count) unload(all);
+    if (!script_sources_count_code(&all->sources)) unload(all);
     const struct script_registry *registry = all->loaded ? &all->loaded->registry : NULL;
     functions_count_engine(shard);
     count_bytes(shard, &all->library_bytes,
                 all->sources.bytes + (registry ? script_registry_bytes(registry) : 0));
-    atomic_store(&all->library_count, all->sources.live.count);
+    atomic_store(&all->library_count, script_sources_count_code(&all->sources));
     atomic_store(&all->function_count, registry ? registry->functions.count : 0);
 }
 
@@ -159,7 +159,7 @@ struct script_registry *functions_registry(struct shard *shard)
     if (LIKELY(is_current(all) && all->loaded->generation == script_engine_generation(registry->engine)))
         return registry;
     remove_outdated(registry, &all->sources);
-    for (size_t i = 0; i < all->sources.live.count; i++) {
+    for (size_t i = 0; i < script_sources_count_code(&all->sources); i++) {
         const struct script_source *source = all->sources.live.entries[i];
         if (!script_registry_library(registry, source->name) &&
             !functions_load_anyway(shard, registry, source))
@@ -174,12 +174,13 @@ static bool find(struct shard *shard, struct slice name, struct script_function 
 {
     const struct node_functions *all = &shard->node->functions;
     const bool was_current = is_current(all);
-    const struct script_registry *registry = all->sources.live.count ? functions_registry(shard) : NULL;
+    const struct script_registry *registry =
+        script_sources_count_code(&all->sources) ? functions_registry(shard) : NULL;
     *function = registry ? script_registry_function(registry, name) : NULL;
     if (LIKELY(was_current && *function)) return true;
-    if (!all->sources.live.count) functions_mark_current(shard);
+    if (!script_sources_count_code(&all->sources)) functions_mark_current(shard);
     functions_count(shard);
-    return registry || !all->sources.live.count;
+    return registry || !script_sources_count_code(&all->sources);
 }
 
 struct flags_query {

@@ -13,12 +13,16 @@ struct script_sources *libraries_sources(struct node *node, enum source_kind kin
 /* Announces the entries with an id above `id`, if there are any. */
 void libraries_changed(struct shard *shard, enum source_kind kind, uint64_t id);
 
-/* Stores a library from an RDB file, without running it. Returns an enum rdb_result. */
+/* Stores a library without running it, or the definition of an index or alias. Returns an enum rdb_result. */
 int libraries_import(struct shard *shard, struct slice code);
-bool libraries_delete_all(struct shard *shard); /* false: no memory */
+/* False: no memory. */
+bool libraries_delete_code(struct shard *shard);
+bool libraries_delete_definitions(struct shard *shard);
+bool libraries_delete_all(struct shard *shard);
 /* Merges items of an RDB file as older than any other change. Returns an enum rdb_result. */
 int libraries_merge_items(struct script_sources *sources, struct slice items);
 
+/* For an RDB file: with the definitions. */
 void libraries_write_items(const struct script_sources *sources, struct rdb_writer *out);
 /* The payload of FUNCTION DUMP, in a writer that the caller frees. */
 void libraries_dump(const struct script_sources *sources, struct rdb_writer *payload);

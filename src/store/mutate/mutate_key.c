@@ -210,6 +210,7 @@ void mutate_key_touch(const struct entry *entry)
 {
     const struct key *key = &entry->key;
     follow_touch(entry->partition->follows, NULL, key->name, key->hash, key->db);
+    derived_note(entry, DERIVED_WRITTEN);
     if (partition_is_tracked(entry->partition))
         entry->partition->env->tracked_change(entry->partition, key, false);
 }
@@ -251,6 +252,7 @@ int mutate_swap_databases(struct partition *partition, uint8_t a, uint8_t b)
     int64_t other = partition->keyspace_of_db[b];
     struct slice args[1] = {record_int(&other)};
     emit_keyspace(partition, a, RECORD_SWAP, SLICE(""), args, 1);
+    derived_note(&(struct entry){.partition = partition, .key.db = b}, DERIVED_CLEARED);
     partition_note_database(partition, a > b ? a : b);
     uint8_t keyspace = partition->keyspace_of_db[a];
     partition->keyspace_of_db[a] = partition->keyspace_of_db[b];

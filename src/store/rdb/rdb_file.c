@@ -3,7 +3,7 @@
 
 #include "base/check.h"
 #include "base/crc.h"
-#include "store/rdb/rdb_module.h"
+#include "store/rdb/rdb_index.h"
 
 #include <inttypes.h>
 #include <stdarg.h>
@@ -294,11 +294,23 @@ static int refuse_type(struct rdb_file *file)
                 file->is_valkey ? "Valkey" : "Redis", file->version);
 }
 
-static int skip_module(struct rdb_file *file, struct rdb_reader *r)
+static int check_definitions(struct rdb_file *file, int result)
+{
+    if (result == RDB_OK) return RDB_OK;
+    return fail(file, result,
+                result == RDB_NO_MEMORY ? "out of memory for the definition of a search index"
+                                        : "the definition of a search index is damaged");
+}
+
+static int end_module(struct rdb_file *file, struct rdb_reader *r)
 {
     struct rdb_module module;
     size_t len = strlen(file->skipped_names), room = sizeof file->skipped_names - len;
     TRY(rdb_module_read_id(r, &module));
+    if (rdb_redisearch_is_module(&module)) {
+        const int result = rdb_redisearch_read(r, &module, file->visitor->library, file->visitor->context);
+        if (result != RDB_CORRUPT) return check_definitions(file, result);
+    }
     file->skipped_modules++;
     if (!strstr(file->skipped_names, module.name) && room >= sizeof ", ''" + sizeof module.name)
         snprintf(file->skipped_names + len, room, "%s'%s'", len ? ", " : "", module.name);
@@ -380,6 +392,8 @@ static int end_note(struct rdb_file *file, struct rdb_reader *r)
     if (rdb_read_string(r, &file->name, &name) != RDB_OK ||
         rdb_read_string(r, &file->second, &value) != RDB_OK)
         return fail(file, RDB_CORRUPT, "an auxiliary (AUX) field is damaged");
+    if (slice_equal(name, SLICE(RDB_INDEX_NOTE)) && index_is_definition(value))
+        return check_definitions(file, file->visitor->library(file->visitor->context, value));
     file->visitor->note(file->visitor->context, name, value);
     return RDB_OK;
 }
@@ -425,7 +439,7 @@ static int end_item(struct rdb_file *file, struct rdb_reader *r)
         TRY(rdb_read_little(r, (uint32_t)rdb_bytes_left(r), &number));
         file->key.deadline_ms = (int64_t)(file->item == RDB_FILE_DEADLINE_S ? number * 1000 : number);
         return RDB_OK;
-    case RDB_FILE_MODULE: return skip_module(file, r);
+    case RDB_FILE_MODULE: return end_module(file, r);
     case RDB_FILE_KEY_METADATA: file->key.has_metadata = true; return RDB_OK;
     case RDB_FILE_END: return end_file(file, r);
     default: return RDB_OK; /* when a key was used */

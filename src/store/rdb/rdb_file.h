@@ -62,8 +62,8 @@ struct rdb_file_visitor {
     bool (*wants)(void *context, struct slice name);
     int (*key)(void *context, const struct rdb_file_key *key);
     void (*note)(void *context, struct slice name, struct slice value); /* AUX: about the file */
-    int (*library)(void *context, struct slice code);
-    void (*sizes)(void *context, uint64_t db, uint64_t keys); /* that come, as the file says */
+    int (*library)(void *context, struct slice code);                   /* also a definition of rdb_index.h */
+    void (*sizes)(void *context, uint64_t db, uint64_t keys);           /* that come, as the file says */
 };
 
 struct rdb_form {

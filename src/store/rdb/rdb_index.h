@@ -1,7 +1,7 @@
 /* The definitions of search indexes and their aliases, as they are stored and exchanged.
  *
- * A *definition* is a command in RESP: FT.CREATE index ..., or FT.ALIASUPDATE alias index. It takes the path of
- * a function library's code, from which its first byte tells it apart. In an RDB file it is an auxiliary
+ * A *definition* is a command in RESP: FT.CREATE index ..., or FT.ALIASUPDATE alias index. It takes the path
+ * of a function library's code, from which its first byte tells it apart. In an RDB file it is an auxiliary
  * field, which other servers skip. Pure. */
 #ifndef WEFT_STORE_RDB_RDB_INDEX_H
 #define WEFT_STORE_RDB_RDB_INDEX_H

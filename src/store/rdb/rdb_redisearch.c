@@ -468,7 +468,8 @@ static void read_index(struct parser *p)
     add_word(p, INDEX_CREATE);
     add(p, read_text(p));
     const uint64_t flags = read_number(p), field_count = read_number(p);
-    /* The fields are saved before the type of the keys, on which their defaults depend. Come back for them. */
+    /* The fields are saved before the type of the keys, on which their defaults depend. Come back for
+     * them. */
     const uint8_t *fields = p->reader->at;
     count_words(p, read_fields, field_count);
     read_index_options(p, flags);

@@ -23,6 +23,6 @@ def rows_of(groups):
     """But those that no peer has, or only as a module."""
     for _, rows in groups:
         for top in rows:
-            if not top.is_own and top.group not in ('json', 'bloom') and not top.data.get('unconfirmed'):
+            if not top.is_own and top.group not in ('json', 'bloom', 'search') and not top.data.get('unconfirmed'):
                 yield top
                 yield from (sub for sub in top.subs if not sub.is_own)

@@ -170,7 +170,8 @@ def keyspace_events(t):
 @suite.test
 def a_missing_module_is_named(t):
     c = t.server.conn()
-    for name, feature in (('FT.SEARCH', 'the search module'), ('ts.add', 'time series'), ('VSIM', 'vector sets'),
+    for name, feature in (('FT.GET', 'this command of the search module'), ('ts.add', 'time series'),
+                          ('VSIM', 'vector sets'),
                           ('TopK.ADD', 'top-k sketches'), ('ARSET', 'arrays'), ('FT.', None), ('VSIMX', None)):
         addition = '(weft does not have %s)' % feature if feature else ''
         equal(c.call(name, 'k')[1].decode(), f"ERR unknown command '{name}', with args beginning with: 'k' {addition}")

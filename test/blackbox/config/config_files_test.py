@@ -270,7 +270,8 @@ def bundled_modules_stop_no_start(t):
     rules = '-@search -@timeseries -@cuckoo -@cms -@topk -@tdigest +ft.search -ft.config|set -ts.add'
     text = '\n'.join([*kept, 'bf.bloom-fp-rate 0.001', 'user app on >pw ~* +@all ' + rules])
     s = prepare(t, {'weft.conf': text}, '--loadmodule', '/modules/redisearch.so', 'MAXSEARCHRESULTS', '10').start()
-    for phrase in b'not have time series', b'not have search', b'not have LDAP', b'search-timeout has no effect':
+    for phrase in (b'not have time series', b'redisearch has no effect', b'not have LDAP',
+                   b'search-timeout has no effect'):
         wait_until(lambda phrase=phrase: phrase in s.log(), 10, phrase)
     for wanted in [b'400', b'0.001'], [b'100', b'0.01']:
         c = s.conn()

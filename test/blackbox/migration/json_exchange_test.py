@@ -145,9 +145,9 @@ def files_and_a_primary_bring_documents_and_commands(t):
 @suite.test
 def clients_find_the_types(t):
     c = t.server.conn()
-    equal([row[1] for row in c('MODULE', 'LIST')], [b'ReJSON', b'bf'])
-    equal([line.split(b',')[0] for line in c('INFO', 'modules').split()[2:]],
-          [b'module:name=ReJSON', b'module:name=bf'])
+    equal([row[1] for row in c('MODULE', 'LIST')], [b'ReJSON', b'bf', b'search'])
+    equal([line.split(b',')[0] for line in c('INFO', 'modules').split()[2:5]],
+          [b'module:name=ReJSON', b'module:name=bf', b'module:name=search'])
     for name, category, command in ('ReJSON', 'json', b'json.set'), ('bf', 'bloom', b'bf.add'):
         true(command in set(c('COMMAND', 'LIST', 'FILTERBY', 'MODULE', name)) == set(c('ACL', 'CAT', category)), name)
     Data(c)

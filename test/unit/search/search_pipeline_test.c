@@ -145,7 +145,7 @@ static void expressions(void **state)
         {"exists(NULL)", "0"},
         {"floor(sqrt(1e+1))", "3"},
         {"upper('a\\'b')", "A'B"},
-        {"substr('hello',-2,-1)", "lo"},
+        {"substr('hello',-2,-1)", "l"},
         {"contains('aaab','aa')", "2"},
         {"startswith('ab','a')", "1"},
         {"format('a%s%%%s',1.5,'b')", "a1.5%b"},

@@ -148,8 +148,8 @@ static void check_query(struct search_arena *arena, struct vector_shape shape, c
     }
 }
 
-/* Rows are unrelated, nearly equal, opposite, zero or of another magnitude. Whole numbers up to 127 have no rounding
- * error, so that only the margins protect their bounds. */
+/* Rows are unrelated, nearly equal, opposite, zero or of another magnitude. Whole numbers up to 127 have no
+ * rounding error, so that only the margins protect their bounds. */
 static void check_bounds(struct prng *prng, struct vector_shape shape, double magnitude)
 {
     const double factors[ROWS] = {1, 1, 1 + 1e-7, -1, 0, 1 / magnitude, 1, 1.001, 0.3, 1, 1, 1e-9};

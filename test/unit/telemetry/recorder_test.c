@@ -169,7 +169,7 @@ static void series_are_bounded(void **state)
              metrics[id].prometheus && metric_next(&s->snapshot, id, &series);)
             count += metrics[id].type == METRIC_TYPE_HISTOGRAM ? METRIC_BINS + 2 : 1;
     assert_in_range(count - UINT64_C(4) * command_count(), 1000, 1199);
-    assert_in_range(count, 3000, 3099); /* new commands cost series too */
+    assert_in_range(count, 3200, 3299); /* new commands cost series too */
 }
 
 static void labels_are_safe_and_differ(void **state)

@@ -1,0 +1,287 @@
+/* The commands that change and list indexes and aliases. Each changes the stored definitions, from which the
+ * catalog follows. The variants with IFNX or IFX in their names, and all that a primary sends, do not mind
+ * what exists. */
+#include "search/shard/internal.h"
+
+#include <stdlib.h>
+
+#include "search/run/exchange.h"
+#include "session/relay.h"
+#include "shard/script/libraries.h"
+#include "store/rdb/rdb_index.h"
+
+#define INDEXES_MAX          1024 /* each write looks at all */
+#define DEFINITION_BYTES_MAX (1U << 20)
+
+typedef bool definition_change(struct command_context *ctx, struct search_error *error);
+
+static void run_change(struct command_context *ctx, definition_change *change)
+{
+    struct search_error error = {{0}};
+    const uint64_t id = libraries_sources(shard_node(ctx->shard), SOURCE_LIBRARY)->last_id;
+    if (ctx->has_old_members)
+        search_fail(&error, "ERR Search can be used once all members run weft 0.5.0 or later");
+    else if (!catalog_update(ctx->shard))
+        search_lack_memory(&error);
+    const bool works = !error.text[0] && change(ctx, &error);
+    libraries_changed(ctx->shard, SOURCE_LIBRARY, id);
+    if (works)
+        reply_ok(ctx->reply);
+    else
+        reply_error(ctx->reply, error.text);
+}
+
+static bool is_lenient(const struct command_context *ctx)
+{
+    return ctx->obeys || strstr(ctx->command->name, "._");
+}
+
+/* ---- the stored definitions ---- */
+
+/* An index that weft cannot query is stored only if it comes from a primary. */
+static bool check_definition(const struct command_context *ctx, struct slice code, struct search_error *error)
+{
+    if (ctx->obeys) return true;
+    if (code.len > DEFINITION_BYTES_MAX)
+        return search_fail(error, "ERR A definition is limited to %u bytes", DEFINITION_BYTES_MAX);
+    struct definition *definition = definition_create(code);
+    if (!definition) return search_lack_memory(error);
+    *error = definition->problem;
+    const bool is_valid =
+        !error->text[0] && (definition->is_alias || queries_may_read(ctx, definition, error));
+    definition_release(definition);
+    return is_valid;
+}
+
+/* The definition is `head`, and then the command's arguments from `first` on. */
+static bool store(struct command_context *ctx, const struct slice *head, size_t head_count, int first,
+                  struct search_error *error)
+{
+    const size_t count = head_count + (size_t)(ctx->argc - first);
+    struct slice *words = malloc(count * sizeof *words);
+    struct buffer code = {0};
+    if (!words) return search_lack_memory(error);
+    memcpy(words, head, head_count * sizeof *words);
+    memcpy(words + head_count, ctx->argv + first, (count - head_count) * sizeof *words);
+    index_definition_write(&code, words, count);
+    const struct slice text = {code.begin, buffer_len(&code)};
+    const bool works =
+        !code.failed && check_definition(ctx, text, error) && libraries_import(ctx->shard, text) == RDB_OK;
+    buffer_free(&code);
+    free(words);
+    return works || search_lack_memory(error);
+}
+
+static bool erase(struct command_context *ctx, const struct definition *definition,
+                  struct search_error *error)
+{
+    struct buffer name = {0};
+    buffer_append(&name, definition->is_alias ? SOURCE_ALIAS_PREFIX : SOURCE_INDEX_PREFIX, SOURCE_PREFIX_LEN);
+    buffer_append(&name, definition->name.ptr, definition->name.len);
+    const bool works =
+        !name.failed &&
+        script_sources_delete(libraries_sources(shard_node(ctx->shard), SOURCE_LIBRARY),
+                              (struct slice){name.begin, buffer_len(&name)}, shard_now_us(ctx->shard));
+    buffer_free(&name);
+    return works || search_lack_memory(error);
+}
+
+/* NULL: see the error. */
+static const struct definition *find_index(const struct command_context *ctx, struct slice name,
+                                           struct search_error *error)
+{
+    const struct definition *index = catalog_resolve(ctx->shard, name);
+    if (!index) search_fail(error, "Unknown index name");
+    return index && queries_may_read(ctx, index, error) ? index : NULL;
+}
+
+/* ---- FT.CREATE and FT.ALTER ---- */
+
+static bool create(struct command_context *ctx, struct search_error *error)
+{
+    if (ctx->db != 0) return search_fail(error, "Cannot create index on db != 0");
+    if (ctx->argc < 3) return search_fail(error, "No schema found");
+    if (!ctx->obeys && catalog_find(ctx->shard, ctx->argv[1], false))
+        return is_lenient(ctx) || search_fail(error, "Index already exists");
+    if (!ctx->obeys && atomic_load(&shard_node(ctx->shard)->search.indexes) >= INDEXES_MAX)
+        return search_fail(error, "ERR A server is limited to %d indexes", INDEXES_MAX);
+    return store(ctx, &SLICE(INDEX_CREATE), 1, 1, error);
+}
+
+/* FT.ALTER index [SKIPINITIALSCAN] SCHEMA ADD field ... */
+static bool alter(struct command_context *ctx, struct search_error *error)
+{
+    struct search_args args = {ctx->argv + 2, ctx->argv + ctx->argc, error};
+    const struct definition *index = find_index(ctx, ctx->argv[1], error);
+    if (!index) return ctx->obeys;
+    args_take(&args, "SKIPINITIALSCAN");
+    if (!args_take(&args, "SCHEMA") || !args_take(&args, "ADD") || !args_remain(&args))
+        return search_fail(error, "ALTER must be followed by SCHEMA ADD and a field");
+    const bool is_renamed = args.end - args.at > 2 && search_is_word(args.at[1], "AS");
+    if (is_lenient(ctx) && schema_find(&index->schema, args.at[is_renamed ? 2 : 0]) >= 0) return true;
+    return store(ctx, index->words, index->word_count, (int)(args.at - ctx->argv), error);
+}
+
+/* ---- FT.DROPINDEX ---- */
+
+static void delete_document(struct command_context *ctx, struct partition *partition, struct slice name)
+{
+    struct entry entry;
+    const struct key key = {.name = name, .hash = key_hash(ctx->env, name)};
+    if (!entry_find(&entry, partition, &key)) return;
+    entry_notify(&entry, CONFIG_EVENT_GENERIC, "del");
+    mutate_key_delete(&entry, RECORD_DELETED);
+}
+
+/* Each deletion changes the part, so the keys are listed first. */
+static bool delete_part(struct command_context *ctx, const struct index_part *part, struct buffer *keys)
+{
+    struct partition *partition = part->memory.partition;
+    struct search_value key;
+    buffer_clear(keys);
+    for (uint32_t number = 0; number < part->segment_count; number++) {
+        const struct segment *segment = part->segments[number];
+        for (uint32_t doc = 0; segment && doc < segment->top; doc++)
+            if (segment->indexed[doc / 64] >> doc % 64 & 1)
+                hit_write_value(keys, (struct search_value){
+                                          SEARCH_STRING, .string = record_key(segment->slots[doc].record)});
+    }
+    for (struct slice rest = {keys->begin, buffer_len(keys)}; !keys->failed && hit_read_value(&rest, &key);)
+        delete_document(ctx, partition, key.string);
+    memory_account(ctx->shard, partition);
+    return !keys->failed;
+}
+
+static bool may_write_documents(const struct command_context *ctx, const struct definition *index,
+                                struct search_error *error)
+{
+    const struct session *session = ctx->session;
+    for (size_t i = 0; session->flags & SESSION_RESTRICTED && i < index->schema.prefix_count; i++)
+        if (!acl_may_write_prefix(session->user, 0, index->schema.prefixes[i]))
+            return search_fail(
+                error,
+                "NOPERM The user may not delete all keys that begin with '%.*s', which the index covers",
+                SEARCH_SHOWN(index->schema.prefixes[i]));
+    return true;
+}
+
+static bool delete_documents(struct command_context *ctx, const struct definition *index,
+                             struct search_error *error)
+{
+    struct upkeep_step step = {&search_state(ctx->shard)->tools, INT64_MAX, true};
+    struct buffer keys = {0};
+    bool works = true;
+    if (index->problem.text[0])
+        return search_fail(error, "%s, so the index's documents are unknown. Drop it without DD",
+                           index->problem.text);
+    if (!may_write_documents(ctx, index, error) || !queries_check_coverage(ctx, index, error)) return false;
+    KEYSPACE_EACH(partition, ctx->partitions) {
+        struct index_part *part;
+        if (!works || !command_changes(ctx, partition)) continue;
+        works =
+            upkeep_update(keyspace_open(ctx->partitions, partition), index, &step, &part) == UPKEEP_DONE &&
+            delete_part(ctx, part, &keys);
+    }
+    buffer_free(&keys);
+    return works || search_fail(error, "OOM Only some of the documents were deleted. Repeat the command");
+}
+
+/* The holders have deleted the documents. */
+static bool check_holders(const struct relay_answers *answers, struct search_error *error)
+{
+    struct slice text;
+    for (struct slice rest = {answers->lines.begin, buffer_len(&answers->lines)}; rest.len;)
+        if (!exchange_take_reply(&rest, &text)) return search_fail(error, "%.*s", (int)text.len, text.ptr);
+    return !answers->lines.failed || search_lack_memory(error);
+}
+
+/* FT.DROPINDEX index [DD] */
+static bool drop(struct command_context *ctx, struct search_error *error)
+{
+    const struct relay_answers *answers = relay_answers(ctx->session);
+    const struct catalog *catalog = catalog_of(ctx->shard);
+    const bool deletes = command_drops_documents(ctx->command, ctx->argv, ctx->argc);
+    if (ctx->argc > 3 || (ctx->argc == 3 && !deletes && !command_arg_is(ctx, 2, "_FORCEKEEPDOCS")))
+        return search_fail(error, "Unknown argument `%.*s`", SEARCH_SHOWN(ctx->argv[ctx->argc - 1]));
+    if (is_lenient(ctx) && !catalog_resolve(ctx->shard, ctx->argv[1])) return true;
+    const struct definition *index = find_index(ctx, ctx->argv[1], error);
+    if (!index || (deletes && !(answers->were_asked ? check_holders(answers, error)
+                                                    : delete_documents(ctx, index, error))))
+        return false;
+    if (queries_is_part(ctx)) return true;
+    for (size_t i = 0; i < catalog->count && catalog->entries[i]->is_alias; i++)
+        if (slice_equal(catalog->entries[i]->target, index->name) && !erase(ctx, catalog->entries[i], error))
+            return false;
+    return erase(ctx, index, error);
+}
+
+/* ---- aliases ---- */
+
+static bool update_alias(struct command_context *ctx, struct search_error *error)
+{
+    const struct definition *index = catalog_find(ctx->shard, ctx->argv[2], false);
+    if (!index && !ctx->obeys) return search_fail(error, "Unknown index name (or name is an alias itself)");
+    if (!ctx->obeys && catalog_find(ctx->shard, ctx->argv[1], false))
+        return search_fail(error, "Alias conflicts with an existing index name");
+    return (!index || queries_may_read(ctx, index, error)) && store(ctx, &SLICE(INDEX_ALIAS), 1, 1, error);
+}
+
+static bool add_alias(struct command_context *ctx, struct search_error *error)
+{
+    if (!ctx->obeys && catalog_find(ctx->shard, ctx->argv[1], true) &&
+        catalog_resolve(ctx->shard, ctx->argv[1]))
+        return is_lenient(ctx) || search_fail(error, "Alias already exists");
+    return update_alias(ctx, error);
+}
+
+static bool delete_alias(struct command_context *ctx, struct search_error *error)
+{
+    const struct definition *alias = catalog_find(ctx->shard, ctx->argv[1], true);
+    if (!alias) return is_lenient(ctx) || search_fail(error, "Alias does not exist");
+    const struct definition *index = catalog_find(ctx->shard, alias->target, false);
+    return (!index || queries_may_read(ctx, index, error)) && erase(ctx, alias, error);
+}
+
+/* ---- the handlers ---- */
+
+void cmd_ft_create(struct command_context *ctx)
+{
+    run_change(ctx, create);
+}
+
+void cmd_ft_alter(struct command_context *ctx)
+{
+    run_change(ctx, alter);
+}
+
+void cmd_ft_dropindex(struct command_context *ctx)
+{
+    run_change(ctx, drop);
+}
+
+void cmd_ft_aliasadd(struct command_context *ctx)
+{
+    run_change(ctx, add_alias);
+}
+
+void cmd_ft_aliasupdate(struct command_context *ctx)
+{
+    run_change(ctx, update_alias);
+}
+
+void cmd_ft_aliasdel(struct command_context *ctx)
+{
+    run_change(ctx, delete_alias);
+}
+
+void cmd_ft_list(struct command_context *ctx)
+{
+    if (!catalog_update(ctx->shard)) {
+        command_out_of_memory(ctx);
+        return;
+    }
+    const struct catalog *catalog = catalog_of(ctx->shard);
+    reply_set(ctx->reply, (uint64_t)atomic_load(&shard_node(ctx->shard)->search.indexes));
+    for (size_t i = 0; catalog && i < catalog->count; i++)
+        if (!catalog->entries[i]->is_alias) reply_bulk_slice(ctx->reply, catalog->entries[i]->name);
+}

@@ -1,0 +1,75 @@
+/* What the files of this directory share. See service.h. */
+#ifndef WEFT_SEARCH_SHARD_INTERNAL_H
+#define WEFT_SEARCH_SHARD_INTERNAL_H
+
+#include "search/run/run.h"
+#include "search/shard/service.h"
+#include "shard/execute.h"
+
+#define CURSORS_MAX 1024
+
+struct cursor {
+    uint64_t id;
+    struct run *run;
+    size_t next_row;
+    int64_t ends_us; /* monotonic */
+    int64_t counted_bytes;
+};
+
+/* The node's indexes and aliases, compiled. Reading it needs one partition, and a change needs all. */
+struct catalog {
+    struct definition **entries; /* in the order of their sources: the aliases, then the indexes */
+    size_t count;
+    struct upkeep_flags flags, stalled; /* the latter lack memory, and are flagged again by the next tick */
+    /* These need partition 0. */
+    struct cursor cursors[CURSORS_MAX];
+    size_t cursor_count;
+};
+
+struct search_shard {
+    struct index_tools tools;
+    int64_t retry_us; /* monotonic: a flagged partition was locked, and is tried again then; or 0 */
+};
+
+static inline struct search_shard *search_state(const struct shard *shard)
+{
+    return service_state(shard, &search_service);
+}
+
+static inline struct catalog *catalog_of(const struct shard *shard)
+{
+    return atomic_load_explicit(&shard_node(shard)->search.catalog, memory_order_acquire);
+}
+
+/* ---- catalog.c ---- */
+
+bool catalog_is_current(const struct shard *shard); /* needs no lock */
+/* Makes it reflect the stored definitions. All partitions are held. False: no memory, and it is as it was. */
+bool catalog_update(struct shard *shard);
+/* These return NULL if there is none. The last two need a catalog that is current. */
+struct definition *catalog_find(const struct shard *shard, struct slice name, bool is_alias);
+struct definition *catalog_resolve(const struct shard *shard, struct slice name); /* an index or an alias */
+void catalog_discard_parts(struct shard *shard, const struct definition *index); /* all partitions are held */
+bool catalog_spares_home(const struct definition *index, const struct home_keys *keys);
+void catalog_follow_home_keys(struct shard *shard); /* a partition is held */
+void catalog_free(struct node *node);
+
+/* ---- queries.c ---- */
+
+bool queries_prepare(struct command_context *ctx);
+bool queries_is_part(const struct command_context *ctx); /* of another node's command */
+bool queries_may_read(const struct command_context *ctx, const struct definition *index,
+                      struct search_error *error);
+/* Does the command cover all of the index's keys, or the part of them that it was asked for? */
+bool queries_check_coverage(const struct command_context *ctx, const struct definition *index,
+                            struct search_error *error);
+/* Counts so many bytes towards maxmemory, in place of *counted. */
+void queries_count_memory(struct shard *shard, int64_t *counted, size_t bytes);
+
+/* ---- cursors.c ---- */
+
+/* Replies with the first rows, and takes over the run and its counted memory. */
+void cursors_open(struct command_context *ctx, struct run *run, int64_t counted_bytes);
+void cursors_expire(struct shard *shard);
+
+#endif
