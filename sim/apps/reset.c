@@ -16,6 +16,7 @@ struct reset {
     struct app app;
     bool is_under_way;
     bool has_failed; /* a command of this batch */
+    bool awaits_save;
 };
 
 static struct reset *reset_of(const struct run *run)
@@ -30,7 +31,9 @@ bool reset_is_under_way(const struct run *run)
 
 static void hear(struct app *app, const struct answer *answer)
 {
-    OWNER_OF(app, struct reset, app)->has_failed |= !answer || answer->is_error;
+    struct reset *reset = OWNER_OF(app, struct reset, app);
+    reset->has_failed |= !answer || answer->is_error;
+    reset->awaits_save |= answer && apps_await_save(app->process->run, answer);
 }
 
 static struct process *holder_of(struct run *run, struct slice key)
@@ -45,7 +48,8 @@ static struct process *holder_of(struct run *run, struct slice key)
 static void reset_key(struct run *run, int db, struct slice key)
 {
     struct reset *reset = reset_of(run);
-    for (int tries = 0; tries < TRIES; tries++) {
+    for (int tries = 0; tries < TRIES || reset->awaits_save; tries++) {
+        reset->awaits_save = false;
         reset->app.redirect = NULL;
         if (app_open(&reset->app, holder_of(run, key), hear)) {
             reset->has_failed = false;

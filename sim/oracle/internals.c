@@ -161,12 +161,13 @@ bool process_reclaims(const struct process *process)
     return atomic_load(&process->node->budget.backlog_bytes) != 0;
 }
 
-/* Of Lua, and of the texts that it knows. */
+/* Of Lua, of the texts that it knows, and of running searches. */
 static int64_t script_bytes(const struct process *process)
 {
     const struct node_functions *functions = &process->node->functions;
     int64_t sum = (int64_t)(atomic_load(&process->node->script_bytes) +
                             atomic_load(&functions->library_bytes) + atomic_load(&functions->engine_bytes));
+    sum += atomic_load(&process->node->search.query_bytes);
     for (int i = 0; i < process->shards_end; i++)
         if (process->node->shards[i]) sum += (int64_t)eval_bytes(process->node->shards[i]);
     return sum;

@@ -5,13 +5,13 @@
 #include <stdio.h>
 
 const char *const oracle_names[ORACLES] = {
-    "model",       "linear",    "transactions", "order",    "memory",  "wire",   "ttl",        "liveness",
-    "audit",       "limits",    "config",       "litmus",   "listen",  "eval",   "bank",       "durability",
-    "peers",       "archive",   "answer",       "contents", "once",    "served", "own-writes", "hot",
-    "drop",        "loss",      "whole",        "restart",  "settles", "equal",  "lease",      "serves",
-    "departure",   "founding",  "survival",     "job",      "fair",    "lock",   "cache",      "majority",
-    "health",      "monotonic", "invalidation", "cost",     "line",    "login",  "intent",     "backup",
-    "backup-home", "document",  "filter",       "scan",     "scenario"};
+    "model",       "linear",    "transactions", "order",    "memory",  "wire",    "ttl",        "liveness",
+    "audit",       "limits",    "config",       "litmus",   "listen",  "eval",    "bank",       "durability",
+    "peers",       "archive",   "answer",       "contents", "once",    "served",  "own-writes", "hot",
+    "drop",        "loss",      "whole",        "restart",  "settles", "equal",   "lease",      "serves",
+    "departure",   "founding",  "survival",     "job",      "fair",    "lock",    "cache",      "majority",
+    "health",      "monotonic", "invalidation", "cost",     "line",    "login",   "intent",     "backup",
+    "backup-home", "document",  "filter",       "scan",     "search",  "scenario"};
 
 static const struct {
     enum oracle oracle;

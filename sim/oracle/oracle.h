@@ -59,6 +59,7 @@ enum oracle {
     ORACLE_DOCUMENT,
     ORACLE_FILTER,
     ORACLE_SCAN,
+    ORACLE_SEARCH,
     ORACLE_SCENARIO,
     ORACLES
 };

@@ -228,7 +228,7 @@ const struct answer *app_try(struct process *process, const char *line)
     return &apps->reply;
 }
 
-static bool awaits_save(const struct run *run, const struct answer *reply)
+bool apps_await_save(const struct run *run, const struct answer *reply)
 {
     const struct slice code = SLICE("-MISCONF");
     return reply->text.len >= code.len && slice_equal((struct slice){reply->text.ptr, code.len}, code) &&
@@ -241,7 +241,7 @@ const struct answer *app_demand(struct process *process, const char *format, ...
     char line[LINE_BYTES];
     CHECK(FORMAT_ARGS(line, sizeof line, format) < sizeof line);
     apps->auditor.redirect = NULL;
-    for (int tries = 0; tries < DEMAND_TRIES || awaits_save(process->run, &apps->reply); tries++) {
+    for (int tries = 0; tries < DEMAND_TRIES || apps_await_save(process->run, &apps->reply); tries++) {
         if (app_open(&apps->auditor, process, keep_reply)) {
             app_say(&apps->auditor, "%s", line);
             app_await(&apps->auditor);

@@ -47,6 +47,8 @@ void app_await(struct app *app);
 const struct answer *app_demand(struct process *process, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 const struct answer *app_try(struct process *process, const char *line); /* the same, but only once */
+/* Is it MISCONF, from a node that may not have repeated a failed save yet? */
+bool apps_await_save(const struct run *run, const struct answer *reply);
 
 int apps_tag_count(const struct run *run);
 const char *apps_tag(const struct run *run, int tag); /* three digits */
