@@ -126,6 +126,9 @@ QUICK = [
     busy('migrate', 3, 'test/blackbox/migration/migrate_test.py --server {server} --shards 2'),
     busy('promotion', 1, 'test/blackbox/migration/promotion_test.py --server {server} --shards 2'),
     busy('replication-stream', 1, 'test/blackbox/migration/replication_stream_test.py --server {server} --shards 2'),
+    # search
+    busy('search', 15, 'test/blackbox/search/search_test.py --server {server} --shards 2', covers=('src/search/',)),
+    waiting('search-cluster', 25, 'test/blackbox/search/search_cluster_test.py --server {server} --shards 2'),
     # persistence
     busy('data-directory', 4, 'test/blackbox/persistence/data_directory_test.py --server {server} --shards 2'),
     busy('cancel', 1, 'test/blackbox/persistence/cancel_test.py --server {server} --shards 2'),
@@ -418,6 +421,6 @@ CUT = {
     'acl-4', 'archive-cluster', 'blocking-4', 'client-redis-py', 'cluster-1', 'config', 'differential-valkey9', 'dump',
     'eval-4', 'eviction', 'forwarding', 'functions', 'home-clients', 'home-copy', 'hot-replicas', 'http', 'import',
     'bloom', 'json', 'json-exchange', 'newest', 'departure', 'home-fairness', 'load-members', 'load-primary',
-    'large-values', 'member-files', 'pubsub-4', 'released-stored', 'round-trip', 'server-commands-4',
+    'large-values', 'member-files', 'search', 'pubsub-4', 'released-stored', 'round-trip', 'server-commands-4',
     'slow-links', 'sentinel-port', 'shared-settings', 'small-start', 'tls', 'tracking', 'whole-backup', 'wire',
 }
