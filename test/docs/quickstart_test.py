@@ -162,6 +162,13 @@ def bloom_filters(t, reader, session):
     equal(reader.session(commands, 'redis-cli').splitlines(), shown)
 
 
+@follows('docs/develop/search.md', '> FT.CREATE')
+def search(t, reader, session):
+    reader.start('weft-server')
+    commands, shown = prompted(reader, session.commands, '> ')
+    equal(reader.session(commands, 'redis-cli').splitlines(), shown)
+
+
 @follows('docs/operate/eviction.md', 'maxmemory')
 def eviction(t, reader, directives):
     reader.write('weft.conf', reader.localize(directives.text))
