@@ -18,7 +18,7 @@
 
 /* Of heap, when there are no keys, and what clients take is left out: the fixed structures, and room for the rest. */
 #define HEAP_NODE  (135312 + PARTITION_COUNT * 16 * (int64_t)sizeof(struct keyspace))
-#define HEAP_SHARD 20156 /* and shard_inspect_size() */
+#define HEAP_SHARD 23228 /* and shard_inspect_size() */
 #define HEAP_ARCHIVE                                                                                         \
     (700000 + 4 * (int64_t)sizeof(struct coverage)) /* three manifests and its own; without its objects */
 #define HEAP_REQUESTS  (3 << 20)                    /* that wait for a receiver */
