@@ -161,9 +161,10 @@ struct scatter;
 struct session_relay;
 struct waiter;
 
-/* The work of a command that takes several steps, between which it holds no lock (service.prepare). */
+/* Work before a command's handler that takes several iterations (shard/headroom.h, service.prepare). */
 struct session_job {
-    bool (*step)(struct shard *shard, struct session_job *job); /* true: it needs its locks again */
+    /* Runs without locks. True: it needs them again. NULL: the command keeps its locks meanwhile. */
+    bool (*step)(struct shard *shard, struct session_job *job);
     void (*end)(struct shard *shard, struct session_job *job);
 };
 
@@ -189,10 +190,8 @@ struct session {
     struct bitmap256 also;   /* partitions that its command needs beyond those of its keys (wait.c) */
     struct waiter *waiter;   /* of the command at the head of its input; NULL: it does not wait for keys */
     struct scatter *scatter; /* asked, perhaps answered: the command at the head of its input takes it */
-    struct carry *carry;     /* copied for the command at the head of its input, whose partitions it holds */
-    struct headroom_claim *claim; /* the memory that this command waits for, or has set aside */
-    struct session_job *job;      /* of this command; or NULL */
-    struct migration *migration;  /* of the MIGRATE at the head of its input */
+    struct session_job *job; /* of this command; or NULL */
+    struct migration *migration; /* of the MIGRATE at the head of its input */
     /* input */
     const char *input; /* this turn's bytes, or the tail's */
     size_t input_len, input_at;
@@ -281,8 +280,8 @@ struct session *session_create(struct shard *shard, uint64_t id, int64_t now_us)
 void session_destroy(struct session *session);
 static inline bool session_is_quiet(const struct session *s)
 {
-    return bitmap_is_empty(&s->held) && !s->scatter && !s->waiter && !s->carry && !s->claim && !s->job &&
-           !s->watch_count && !s->subscribed.all.count;
+    return bitmap_is_empty(&s->held) && !s->scatter && !s->waiter && !s->job && !s->watch_count &&
+           !s->subscribed.all.count;
 }
 
 static inline void session_end_job(struct session *s)
@@ -294,7 +293,7 @@ static inline void session_end_job(struct session *s)
 /* Does its command hold all its partitions, while it copies a value or waits for memory? */
 static inline bool session_is_preparing(const struct session *s)
 {
-    return s->carry || (s->claim && !s->gathers_since_us);
+    return s->job && !s->job->step;
 }
 
 /* Has the command at the head of its input begun to run, here or elsewhere? */

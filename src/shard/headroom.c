@@ -3,27 +3,18 @@
 
 #include <stdlib.h>
 
+#include "base/mark.h"
 #include "base/shares.h"
+#include "shard/hooks.h"
 #include "shard/internal.h"
-#include "shard/take.h"
 #include "store/mutate/carry.h"
+#include "types/limits.h"
 
-#define STALL_US         2000000    /* without progress: locks or pins keep what seemed evictable */
-#define LINK_BYTES       (8U << 20) /* that links and earlier frames may have left in the heap */
-#define FREE_WORK        4096
+#define LINK_BYTES       (8U << 20)  /* that links and earlier frames may have left in the heap */
 #define LOCKED_KEYS_PART 8           /* eviction may be kept from one key in so many */
 #define UNCHECKED_BYTES  (64U << 10) /* by which a command may pass maxmemory, as any write may */
 
-static int64_t exempt_bytes(const struct shard *shard)
-{
-    return (int64_t)share_bytes(SHARE_COPIES, shard->config.maxmemory_bytes);
-}
-
-static bool is_bounded(const struct shard *shard)
-{
-    const uint64_t maxmemory = shard->config.maxmemory_bytes;
-    return maxmemory && maxmemory <= INT64_MAX / 2 && !(shard->modes & (SHARD_LOADING | SHARD_MIRRORS));
-}
+/* ---- what a command needs ---- */
 
 /* Those that get a copy of a write. A member's frame and WAL have no sink. */
 static unsigned count_buffers(const struct shard *shard)
@@ -61,140 +52,38 @@ static struct footprint footprint_of(const struct command_context *ctx)
 uint64_t headroom_needed_bytes(const struct command_context *ctx)
 {
     const struct shard *shard = ctx->shard;
-    if (!is_bounded(shard) || ctx->obeys) return 0;
+    if (!claim_is_bounded(shard) || ctx->obeys) return 0;
     const struct footprint footprint = footprint_of(ctx);
     const uint64_t bytes = footprint.allocated_bytes + count_buffers(shard) * footprint.recorded_bytes;
-    return bytes > (uint64_t)exempt_bytes(shard) ? bytes : 0;
+    return bytes > (uint64_t)claim_exempt_bytes(shard) ? bytes : 0;
 }
 
-/* A command may also take what is free of maxmemory, and of the share for unused pages. */
-static int64_t missing_bytes(const struct shard *shard, int64_t needed)
+/* ---- getting it ---- */
+
+struct preparation {
+    struct session_job base;
+    struct memory_claim claim;
+    struct carry *carry; /* of the value that the command copies; or NULL */
+};
+
+static bool claim_unlocked(struct shard *shard, struct session_job *job)
 {
-    int64_t bytes = memory_excess(shard) + needed;
-    KEYSPACE_EACH(partition, shard->node->partitions) bytes += (int64_t)partition_unused_hint(partition);
-    return bytes - (int64_t)share_bytes(SHARE_UNUSED_PAGES, shard->config.maxmemory_bytes) -
-           exempt_bytes(shard);
+    return claim_advance(shard, &(struct bitmap256){0}, &OWNER_OF(job, struct preparation, base)->claim);
 }
 
-/* Returns free pages, and frees some of the deleted values. True: there are more of these. */
-static bool free_unused(struct shard *shard, const struct bitmap256 *held)
+static void end_preparation(struct shard *shard, struct session_job *job)
 {
-    bool has_more = false;
-    KEYSPACE_EACH(partition, shard->node->partitions) {
-        const bool is_held = bitmap_has(held, partition->id);
-        if (!is_held && !take_try(shard, partition)) {
-            has_more |= partition_has_pending(partition);
-            continue;
-        }
-        keyspace_open(shard->node->partitions, partition);
-        if (partition_has_pending(partition)) has_more |= partition_free_some(partition, FREE_WORK);
-        slab_trim(&partition->slab);
-        memory_account(shard, partition);
-        if (!is_held) take_leave(shard, partition);
-    }
-    return has_more;
+    struct preparation *own = OWNER_OF(job, struct preparation, base);
+    if (shard->env.carry == own->carry) shard->env.carry = NULL;
+    carry_end(&own->carry);
+    claim_drop(shard, &own->claim);
+    free(own);
 }
 
-/* An estimate, which takes the keys of a partition to be of one size. */
-static int64_t evictable_bytes(struct shard *shard, const struct bitmap256 *held)
+static struct preparation *preparation_of(const struct session *session)
 {
-    const int policy = shard->config.maxmemory_policy;
-    uint64_t bytes = 0;
-    if (policy == CONFIG_POLICY_NOEVICTION) return 0;
-    KEYSPACE_EACH(partition, shard->node->partitions) {
-        const uint64_t keys = partition_count_hint(partition, false);
-        if (!keys || bitmap_has(held, partition->id) || !take_try(shard, partition)) continue;
-        if (partition->may_evict)
-            bytes += partition_memory(partition) / keys *
-                     partition_count_hint(partition, !config_policy_evicts_any_key(policy));
-        take_leave(shard, partition);
-    }
-    return (int64_t)bytes;
-}
-
-/* Up to `wanted`, but so that used memory exceeds maxmemory by `excess` at most. */
-static void raise_claim(struct shard *shard, struct headroom_claim *claim, int64_t wanted, int64_t excess)
-{
-    int64_t more = excess - memory_excess(shard);
-    if (more > wanted - claim->bytes) more = wanted - claim->bytes;
-    if (more <= 0) return;
-    claim->bytes += more;
-    memory_add_buffers(shard, more);
-}
-
-/* A helper thread returns free pages, and the command would fill new ones faster. */
-static bool are_pages_returned(struct shard *shard, const struct bitmap256 *held,
-                               struct headroom_claim *claim)
-{
-    struct partition *const *partitions = shard->node->partitions;
-    for (; claim->returned < keyspace_count(partitions); claim->returned++) {
-        struct partition *partition = keyspace_at(partitions, claim->returned);
-        const bool is_held = bitmap_has(held, partition->id);
-        if (!is_held && !take_try(shard, partition)) continue;
-        if (slab_is_returning_pages(&partition->slab)) slab_trim(&partition->slab);
-        const bool is_returning = slab_is_returning_pages(&partition->slab);
-        if (!is_held) take_leave(shard, partition);
-        if (is_returning) return shard->now_monotonic_us - claim->progress_us > STALL_US;
-    }
-    return true;
-}
-
-enum outcome { FITS, WAITS, FAILS };
-
-static enum outcome make_room(struct shard *shard, const struct bitmap256 *held, struct headroom_claim *claim)
-{
-    const int64_t unclaimed = claim->needed_bytes - claim->bytes;
-    const int64_t step = (int64_t)share_bytes(SHARE_CLAIM_STEP, shard->config.maxmemory_bytes);
-    const bool is_freeing = missing_bytes(shard, unclaimed) > 0 && free_unused(shard, held);
-    const int64_t missing = missing_bytes(shard, unclaimed);
-    if (missing <= 0) {
-        raise_claim(shard, claim, claim->needed_bytes, -step); /* others keep some room */
-        claim->fits = true;
-        claim->progress_us = shard->now_monotonic_us;
-        return FITS;
-    }
-    const int64_t excess = memory_excess(shard) + unclaimed;
-    if (missing < claim->least_missing_bytes || excess < claim->least_excess_bytes)
-        claim->progress_us = shard->now_monotonic_us;
-    if (missing < claim->least_missing_bytes) claim->least_missing_bytes = missing;
-    if (excess < claim->least_excess_bytes) claim->least_excess_bytes = excess;
-    if (shard->now_monotonic_us - claim->progress_us > STALL_US) return FAILS;
-    if (is_freeing) return WAITS;
-    /* Evicted keys leave gaps in their pages, so only the exempt part of the headroom is certain. */
-    const int64_t evictable = claim->bytes ? INT64_MAX : evictable_bytes(shard, held);
-    if (!evictable || evictable < excess - exempt_bytes(shard)) return FAILS;
-    raise_claim(shard, claim, claim->needed_bytes, step);
-    return WAITS;
-}
-
-static struct headroom_claim claim_for(uint64_t needed)
-{
-    return (struct headroom_claim){
-        .needed_bytes = (int64_t)needed, .least_missing_bytes = INT64_MAX, .least_excess_bytes = INT64_MAX};
-}
-
-static void drop_claim(struct shard *shard, struct headroom_claim *claim)
-{
-    memory_add_buffers(shard, -claim->bytes);
-    *claim = (struct headroom_claim){0};
-}
-
-/* True: there is room, or there will be none. */
-static bool advance(struct shard *shard, const struct bitmap256 *held, struct headroom_claim *claim)
-{
-    if (!claim->needed_bytes) return true;
-    const enum outcome outcome = claim->fits         ? FITS
-                                 : is_bounded(shard) ? make_room(shard, held, claim)
-                                                     : FAILS;
-    if (outcome == WAITS || (outcome == FITS && !are_pages_returned(shard, held, claim))) return false;
-    if (outcome == FAILS) drop_claim(shard, claim);
-    claim->needed_bytes = 0;
-    return true;
-}
-
-bool headroom_make_room(struct shard *shard, struct session *session)
-{
-    return advance(shard, &session->held, session->claim);
+    struct session_job *job = session ? session->job : NULL;
+    return job && job->end == end_preparation ? OWNER_OF(job, struct preparation, base) : NULL;
 }
 
 static bool blocks_eviction(const struct command_context *ctx)
@@ -208,38 +97,66 @@ static bool blocks_eviction(const struct command_context *ctx)
     return locked > 1 + keys / LOCKED_KEYS_PART;
 }
 
-bool headroom_prepare(const struct command_context *ctx)
+/* NULL: it needs none, or there is no memory for one. */
+static struct preparation *begin_preparation(const struct command_context *ctx)
 {
-    struct shard *shard = ctx->shard;
-    struct session *session = ctx->session;
-    if (session->carry) return true;
-    const uint64_t needed = session->claim ? 0 : headroom_needed_bytes(ctx);
-    if (needed) session->claim = malloc(sizeof *session->claim);
-    if (needed && session->claim) {
-        *session->claim = claim_for(needed);
-        clients_weigh(shard, session); /* its request may be as large as the value */
-        if (missing_bytes(shard, (int64_t)needed) > 0 && !footprint_of(ctx).needs_its_keys &&
-            blocks_eviction(ctx)) {
-            take_set_aside(shard, session);
-            return false;
-        }
+    const uint64_t needed = headroom_needed_bytes(ctx);
+    struct carry *carry = needed ? NULL : command_carry(ctx);
+    struct preparation *own = needed || carry ? malloc(sizeof *own) : NULL;
+    if (!own) {
+        carry_end(&carry);
+        return NULL;
     }
-    if (session->claim && !headroom_make_room(shard, session)) return false;
-    const bool may_be_refused = session->claim && !session->claim->fits;
-    if (!may_be_refused) session->carry = command_carry(ctx);
-    return true;
+    *own = (struct preparation){.base.end = end_preparation, .claim = claim_for(needed), .carry = carry};
+    ctx->session->job = &own->base;
+    if (!needed) return own;
+    clients_weigh(ctx->shard, ctx->session); /* its request may be as large as the value */
+    if (claim_missing_bytes(ctx->shard, (int64_t)needed) > 0 && !footprint_of(ctx).needs_its_keys &&
+        blocks_eviction(ctx))
+        own->base.step = claim_unlocked;
+    return own;
 }
 
-static const struct headroom_claim *granted_claim(const struct command_context *ctx)
+/* True: the copy is complete. */
+static bool copy_some(const struct command_context *ctx, struct carry *carry)
 {
-    const struct headroom_claim *claim = ctx->session ? ctx->session->claim : NULL;
-    return claim && claim->fits ? claim : NULL;
+    struct shard *shard = ctx->shard;
+    meter_start(shard);
+    const bool is_done = carry_some(carry, LIMIT(carry_work));
+    meter_stop(shard, &shard->command_stats[ctx->command->id]);
+    if (is_done) {
+        shard->env.carry = carry;
+        return true;
+    }
+    MARK("dispatch.carries");
+    if (UNLIKELY(shard->dirty_sinks)) sinks_commit(shard);
+    if (UNLIKELY(shard->env.has_effects))
+        wait_unit_ends(shard, &ctx->session->held); /* a target that had expired */
+    return false;
+}
+
+bool headroom_prepare(const struct command_context *ctx)
+{
+    struct preparation *own = ctx->session->job ? preparation_of(ctx->session) : begin_preparation(ctx);
+    if (!own) return true;
+    if (own->base.step) return !own->claim.needed_bytes;
+    if (!claim_advance(ctx->shard, &ctx->session->held, &own->claim)) return false;
+    if (own->claim.fits && !own->carry) own->carry = command_carry(ctx);
+    return !own->carry || copy_some(ctx, own->carry);
+}
+
+/* ---- refusing it ---- */
+
+static const struct memory_claim *granted_claim(const struct command_context *ctx)
+{
+    const struct preparation *own = preparation_of(ctx->session);
+    return own && own->claim.fits ? &own->claim : NULL;
 }
 
 bool headroom_admit(struct command_context *ctx)
 {
     const uint64_t needed = granted_claim(ctx) ? 0 : headroom_needed_bytes(ctx);
-    const int64_t missing = needed ? missing_bytes(ctx->shard, (int64_t)needed) : 0;
+    const int64_t missing = needed ? claim_missing_bytes(ctx->shard, (int64_t)needed) : 0;
     if (missing <= 0 || !footprint_of(ctx).may_be_refused) return true;
     reply_errorf(ctx->reply,
                  "OOM '%s' needs %llu bytes for copies of the value, %lld more than 'maxmemory' allows",
@@ -257,34 +174,27 @@ bool command_may_grow(const struct command_context *ctx, uint64_t bytes, uint64_
     return (int64_t)bytes <= claimed - memory_excess(ctx->shard);
 }
 
-void headroom_release(struct shard *shard, struct session *session)
-{
-    if (LIKELY(!session->carry && !session->claim)) return;
-    carry_end(&session->carry);
-    if (session->claim) drop_claim(shard, session->claim);
-    free(session->claim);
-    session->claim = NULL;
-}
+/* ---- others that need room ---- */
 
-void headroom_expect_frames(struct shard *shard, struct headroom_claim *claim, uint64_t bytes)
+void headroom_expect_frames(struct shard *shard, struct memory_claim *claim, uint64_t bytes)
 {
-    drop_claim(shard, claim);
+    claim_drop(shard, claim);
     const uint64_t margin = bytes / 4 < LINK_BYTES ? bytes / 4 : LINK_BYTES;
     /* The value counts in place of the sink for peers, and a document is an eighth larger than its text. */
     *claim = claim_for(count_buffers(shard) * bytes + bytes / 8 + margin);
 }
 
-bool headroom_prepare_frames(struct shard *shard, struct headroom_claim *claim)
+bool headroom_prepare_frames(struct shard *shard, struct memory_claim *claim)
 {
-    if (!advance(shard, &(struct bitmap256){0}, claim)) return false;
+    if (!claim_advance(shard, &(struct bitmap256){0}, claim)) return false;
     /* A slow link must not cause OOM errors where the policy may run out of keys. */
-    if (!config_policy_evicts_any_key(shard->config.maxmemory_policy)) drop_claim(shard, claim);
+    if (!config_policy_evicts_any_key(shard->config.maxmemory_policy)) claim_drop(shard, claim);
     return true;
 }
 
 bool headroom_is_exceeded(const struct shard *shard)
 {
-    return is_bounded(shard) &&
+    return claim_is_bounded(shard) &&
            memory_excess(shard) > (int64_t)share_bytes(SHARE_EVICTION_LAG, shard->config.maxmemory_bytes);
 }
 

@@ -4,7 +4,6 @@
 #include "base/mark.h"
 #include "base/mutant.h"
 #include "base/relax.h"
-#include "shard/headroom.h"
 #include "types/limits.h"
 
 #define INSIST_US  1    /* of trying again before the session waits */
@@ -226,7 +225,6 @@ void take_give_up(struct shard *shard, struct session *session)
 {
     session->gathers_since_us = 0;
     if (session->phase == SESSION_ADMITTED) session->phase = SESSION_NEW;
-    headroom_release(shard, session);
     session_end_job(session);
     take_end(shard, session);
 }

@@ -63,7 +63,7 @@ struct peers_shard {
     int64_t until_us;
     enum peers_progress progress;
     /* stream/shard/arrivals.c */
-    struct headroom_claim arrival_claim;
+    struct memory_claim arrival_claim;
     uint32_t arrival_round;
     /* eviction/shard/partners.c */
     struct buffer used; /* names for the partners (eviction/sharing.h) */

@@ -23,7 +23,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "shard/headroom.h"
 
 #define FIRST_CLIENT_IDS                                                                                     \
     (1U << 19)                  /* a member begins with any of so many; 33 million more fit into 31 bits */
@@ -318,7 +317,6 @@ void clients_close(struct shard *shard, struct session *s)
 static bool give_up_all(struct shard *shard, struct session *s)
 {
     struct bitmap256 wanted = {0};
-    headroom_release(shard, s);
     session_end_job(s);
     migrate_end(s);
     if (!wait_forget(shard, s)) return false;

@@ -7,7 +7,6 @@
 #include "session/relay.h"
 #include "shard/home_access.h"
 #include "shard/migrate/migrate.h"
-#include "store/mutate/carry.h"
 
 enum stage lock_end_with_effects(struct shard *shard, struct partition *taken)
 {
@@ -37,34 +36,20 @@ static __attribute__((noinline)) enum stage lock_partition(struct shard *shard, 
     return lock_one(shard, session, request, argv, partition, false);
 }
 
-/* False: it waits for a partition, for the memory that it has claimed, or for its job. */
+/* False: it waits for a partition or for its job. */
 static bool take_wanted(struct shard *shard, struct session *session, struct bitmap256 *wanted, bool changes)
 {
     if (session_is_preparing(session)) return true;
-    if (UNLIKELY(session->claim && !headroom_make_room(shard, session)) ||
-        UNLIKELY(session->job && !session->job->step(shard, session->job))) {
+    if (UNLIKELY(session->job && !session->job->step(shard, session->job))) {
         shard_wait_in(&shard->turn_waiters, session, SESSION_WAITS_TURN);
         return false;
     }
     return changes ? wait_take(shard, session, wanted) : take_several(shard, session, wanted);
 }
 
-/* A large value that is to be copied comes to its new place in steps, and others are served in between; but
- * the partitions stay held. */
-static enum stage carry(struct shard *shard, struct session *session, bool may_need_room)
+static enum stage wait_for_job(struct shard *shard, struct session *session)
 {
-    struct command_context *ctx = &shard->ctx;
-    if (may_need_room && !headroom_prepare(ctx))
-        return stage_wait(session, &shard->turn_waiters, SESSION_WAITS_TURN);
-    if (!session->carry) return STAGE_DONE;
-    meter_start(shard);
-    bool done = carry_some(session->carry, LIMIT(carry_work));
-    meter_stop(shard, &shard->command_stats[ctx->command->id]);
-    if (done) return STAGE_DONE;
-    MARK("dispatch.carries");
-    if (UNLIKELY(shard->dirty_sinks)) sinks_commit(shard);
-    if (UNLIKELY(shard->env.has_effects))
-        wait_unit_ends(shard, &session->held); /* a target that had expired */
+    if (!session_is_preparing(session)) take_set_aside(shard, session);
     return stage_wait(session, &shard->turn_waiters, SESSION_WAITS_TURN);
 }
 
@@ -127,17 +112,13 @@ enum stage lock_several(struct shard *shard, struct session *session, const stru
     if (has_missed_home(shard, session, request, argv)) return route_again(shard, session);
     if (offer_waits_delay(shard, request)) return STAGE_WAITS;
     dispatch_context(shard, session, request->command, argv, (int)request->argc);
-    if (carry(shard, session, may_need_room) == STAGE_WAITS) return STAGE_WAITS;
-    if (UNLIKELY(request->command->flags & COMMAND_SEARCHES) && !hooks_prepare(&shard->ctx)) {
-        take_set_aside(shard, session);
-        return stage_wait(session, &shard->turn_waiters, SESSION_WAITS_TURN);
-    }
-    shard->env.carry = session->carry;
+    if (UNLIKELY(request->command->flags & COMMAND_SEARCHES)
+            ? !hooks_prepare(&shard->ctx)
+            : may_need_room && !headroom_prepare(&shard->ctx))
+        return wait_for_job(shard, session);
     shard->ctx.window = has_window ? &window : NULL;
     run_command(shard, session);
     shard->ctx.window = NULL;
-    shard->env.carry = NULL;
-    headroom_release(shard, session);
     session_end_job(session);
     bool waits = UNLIKELY(shard->env.has_effects) && wait_unit_ends(shard, &session->held);
     take_end(shard, session);
@@ -155,11 +136,10 @@ static __attribute__((noinline)) enum stage lock_for_migrate(struct shard *shard
         if (!take_wanted(shard, session, &wanted, true)) return STAGE_WAITS;
         if (offer_waits_delay(shard, request)) return STAGE_WAITS;
         dispatch_context(shard, session, request->command, argv, (int)request->argc);
-        if (!headroom_prepare(&shard->ctx))
-            return stage_wait(session, &shard->turn_waiters, SESSION_WAITS_TURN);
+        if (!headroom_prepare(&shard->ctx)) return wait_for_job(shard, session);
         shard->env.no_touch = dispatch_no_touch(session, request->command);
         migrate_begin(&shard->ctx);
-        headroom_release(shard, session);
+        session_end_job(session);
         if (UNLIKELY(shard->env.has_effects)) wait_unit_ends(shard, &session->held);
         take_end(shard, session);
         session->gathers_since_us = 0;
@@ -192,9 +172,8 @@ enum stage lock_for_session(struct shard *shard, struct session *session, const 
     if (runs_queue && session->in_multi) {
         const bool may_need_room = session->multi.bytes > FOOTPRINT_LARGE_REQUEST &&
                                    !session->multi.running && !session->multi.dirty;
-        if (UNLIKELY(may_need_room) && !headroom_prepare(&shard->ctx))
-            return stage_wait(session, &shard->turn_waiters, SESSION_WAITS_TURN);
-        headroom_release(shard, session); /* its commands must not count the claim as used */
+        if (UNLIKELY(may_need_room) && !headroom_prepare(&shard->ctx)) return wait_for_job(shard, session);
+        session_end_job(session); /* its commands must not count the claim as used */
         if (!exec_run(shard, session, argv, (int)request->argc)) return STAGE_WAITS;
     } else {
         run_command(shard, session);
