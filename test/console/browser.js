@@ -11,7 +11,7 @@ const axe = require('axe-core').source;
 const given = JSON.parse(process.argv[2]);
 const VIEWS = { // and something that each shows
     overview: /Findings[^]*Hit rate/, latency: /HGETALL|HSET|INFO/, slow: /slowlog-log-slower-than/, keys: /queue:mail[^]*app:session:/, browse: /app:session:\d/,
-    clients: /Output buffer|No clients are connected/, shards: /Keys maintained/, nodes: /No replicas are connected/, storage: /Write-ahead log/,
+    search: /There are no indexes/, clients: /Output buffer|No clients are connected/, shards: /Keys maintained/, nodes: /No replicas are connected/, storage: /Write-ahead log/,
     config: /maxmemory-policy/, cli: /Tab completes/ };
 // As they are typed and shown.
 const HOSTILE = ['<img src=x onerror=window.broken=1>', '</script><script>window.broken=1</script>', 'javascript:window.broken=1', '"\'`${1}&amp;',
@@ -120,6 +120,76 @@ const PARTS = {
         await openKey('filter', 4);
         await shows(/2 items[^]*Capacity\s+5,000/);
         db4('DEL small large filter');
+    },
+
+    async indexes() {
+        const cells = (name) => row(name).locator('td').allInnerTexts();
+        const state = (name, pattern) => until(`${name} is ${pattern}`, async () => pattern.test((await cells(name))[6]));
+        cli(`FT.CREATE items PREFIX 2 item: "x[1]" SCHEMA name TEXT price NUMERIC SORTABLE v VECTOR FLAT 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2
+            FT.CREATE people ON JSON SCHEMA $.name AS name TAG\nHSET item:1 name "Green tea" price 4\nHSET "x[1]2" price 30\nHSET item:3 price much`);
+        await go('search');
+        await state('items', /^ready/);
+        assert.match((await cells('items')).join('|'), /^items\nHASH\n?\|item:\nx\[1\]\n?\|name TEXT\nprice NUMERIC\nv VECTOR\n?\|2\|1\|[1-9][\d.]* (B|KiB)\|/);
+        assert.match((await cells('people')).join('|'), /^people\nJSON\n?\|all keys\n?\|name TAG\n?\|0\|0\|/);
+        await audit('search');
+        await press('Schema', row('items'));
+        await shows(/price\s+price\s+NUMERIC\s+SORTABLE[^]*VECTOR\s+2 × FLOAT32, L2, FLAT/, 'dialog');
+        await press('Close');
+        await row('items').getByRole('link', { name: 'x[1]' }).click();
+        await shows(/^x\[1\]2\s+hash$/, '.names');
+
+        let release; // FT.INFO waits while an index is built
+        const built = new Promise((done) => { release = done; });
+        await page.route('**/api/run', async (route) => route.continue(void (route.request().postData().includes('FT.INFO') && await built)));
+        await go('search');
+        await state('items', /^building/);
+        release();
+        await state('items', /^ready/);
+        await page.unroute('**/api/run');
+        assert.match(cli('CONFIG SET maxmemory 1\nFT.SEARCH items tea'), /OOM/); // the first query of a text builds the index anew
+        await go('search');
+        await state('items', /^out of memory\s+\d.* built/);
+        cli('CONFIG SET maxmemory 0');
+
+        await row('items').getByRole('link', { name: 'Query' }).click();
+        await shows(/^FT.SEARCH index query/, '.hint');
+        await page.keyboard.press('Enter');
+        await shows(/total_results => \(integer\) 2/, '.log');
+        await type('FT.SEARCH items "*=>[KNN 1 @v $q]" PARAMS 2 q "\\x00\\x00\\x80\\x3f\\x00\\x00\\x00\\x00" DIALECT 2', /total_results => \(integer\) 0/);
+        await type('FT.AGGREGATE items * GROUPBY 0 REDUCE SUM 1 @price AS sum', /"sum" => "34"/);
+        await type('help @search', /FT.CREATE/);
+        await type('FT.DROPINDEX people DD');
+        await answer('Run');
+        await shows(/^OK$/, '.log pre:last-child');
+        assert.equal(cli('FT._LIST'), 'items');
+
+        cli(HOSTILE.map(quote).map((name) => `FT.CREATE ${name} PREFIX 1 ${name} SCHEMA ${name} TAG`).join('\n'));
+        await go('search');
+        await until('all are described', async () => await page.locator('.badge.good', { hasText: 'ready' }).count() === HOSTILE.length + 1);
+        assert.deepEqual((await page.locator('td .bytes').allTextContents()).sort(),
+            [...HOSTILE, ...HOSTILE, ...HOSTILE, 'items', 'item:', 'x[1]', 'name', 'price', 'v'].sort());
+        await press('Schema', row(HOSTILE[0]));
+        assert.deepEqual(await page.locator('dialog .bytes').allTextContents(), Array(4).fill(HOSTILE[0]));
+        assert.equal(await page.evaluate(() => window.broken ?? document.querySelector(':is(main, dialog) :is(img, script)')), null);
+        await press('Close');
+        for (const name of [HOSTILE[3], HOSTILE[8]]) {
+            await go('search');
+            await page.getByRole('searchbox').fill(name);
+            await until('one is left', async () => await page.locator('tbody tr').count() === 1);
+            await page.getByRole('link', { name: 'Query' }).click();
+            await page.getByLabel('Command', { exact: true }).press('Enter');
+            await shows(/total_results => \(integer\) 0/, '.log');
+        }
+
+        cli('ACL SETUSER shop on >pw ~item:* ~x* +@all\nACL SETUSER plain on >pw ~* +@all -@search');
+        await go('search');
+        await press('Switch user');
+        await signIn('shop', 'pw');
+        await state('items', /^ready/);
+        await state('__proto__', /^Not allowed: The user may not read all keys that begin with '__proto__'/);
+        await press('Sign out');
+        await signIn('plain', 'pw');
+        await shows(/^Not allowed: User plain has no permissions to run the 'ft._list' command/, '.refused');
     },
 
     // A plot with known data, in place of the view's.

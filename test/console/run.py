@@ -124,6 +124,11 @@ def one_node(t):
 
 
 @suite.test
+def search(t):
+    browse('indexes', web.start(t, shards=2))
+
+
+@suite.test
 def over_tls(t):
     """The browser trusts the server's key alone, and has no certificate of its own."""
     with tempfile.TemporaryDirectory() as folder:

@@ -15,6 +15,7 @@ const VIEWS = {
     slow: ['Slow commands', 'M6 3h12M6 21h12M7 3c0 7 10 11 10 18M17 3c0 7-10 11-10 18'],
     keys: ['Hot and big keys', 'M12 3c1 4 6 6 6 12a6 6 0 0 1-12 0c0-2 1-4 2-5l2 2c1-2 2-5 2-9z'],
     browse: ['Browse keys', 'M10 17a7 7 0 1 0 0-14 7 7 0 0 0 0 14zM15 15l6 6'],
+    search: ['Search indexes', 'M4 5h16M4 11h5M4 17h5M16 18a4 4 0 1 0 0-8 4 4 0 0 0 0 8zM19 17l3 3'],
     clients: ['Clients', 'M9 3v5M15 3v5M6 8h12v3a6 6 0 0 1-12 0zM12 17v4'],
     shards: ['Shards', 'M4 4h6v6H4zM14 4h6v6h-6zM4 14h6v6H4zM14 14h6v6h-6z'],
     nodes: ['Nodes', 'M9 3h6v5H9zM2 16h6v5H2zM16 16h6v5h-6zM11 8l-5 8M13 8l5 8M8 19h8'],

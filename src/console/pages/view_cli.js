@@ -3,13 +3,14 @@
 import { call, converse, mayEnter, mayTransact } from './api.js';
 import { ask, button, explain, h, input, show, submits } from './dom.js';
 import { pairs } from './resp.js';
-import { quoted, readable, readableLines, unescaped, utf8 } from './text.js';
+import { quoted, readable, readableLines, unescaped, utf8, word } from './text.js';
 
 export const standsStill = true;
 const ENTRIES_MAX = 300, REPLY_MAX = 100000; // on the screen; characters of one
 const ENDLESS = /^(MONITOR|[PS]?SUBSCRIBE)$/;
 const HARMFUL = { FLUSHALL: 'deletes all keys', FLUSHDB: 'deletes all keys in this database', SHUTDOWN: 'stops the server',
-    KEYS: 'scans all keys and blocks other clients while it runs', REPLICAOF: 'may replace all data', SLAVEOF: 'may replace all data' };
+    KEYS: 'scans all keys and blocks other clients while it runs', REPLICAOF: 'may replace all data', SLAVEOF: 'may replace all data',
+    'FT.DROPINDEX': 'deletes the index, and with DD all its documents' };
 const NEEDS_SESSION = /^(AUTH|HELLO|RESET|QUIT|WATCH|P?SYNC|CLIENT REPLY)( |$)/;
 const SECRET = /^\W*(auth|hello|migrate|acl\W+setuser|config\W+set\W.*(pass|secret|auth))/i; // also in quotes
 
@@ -133,6 +134,7 @@ export default function (page) {
         update();
     }
 
+    if (page.params.has('index')) line.value = `FT.SEARCH ${word(unescaped(page.params.get('index')))} *`;
     line.oninput = update;
     line.onpaste = (event) => { // the field would join the lines: DEL a, GET b would delete three keys
         if (!/[\r\n]/.test(event.clipboardData.getData('text').trim())) return;
