@@ -1,4 +1,4 @@
-/* The keys of job queues and lock libraries with their default settings. See home_keys.h and home_presets.h.
+/* The keys of libraries that need a home, with their default settings. See home_keys.h and home_presets.h.
  *
  * A cluster stores the name of each of `presets`, not its patterns, so that table must never change or grow.
  * New ones go into `templates`. */
@@ -35,6 +35,12 @@ static const struct preset_template {
     const char *defaults[2]; /* the parameters of the bare name; none: it takes no parameter */
 } templates[] = {
     {"asynq", "asynq:*", {NULL}},
+    /* Its store finds an item's key by a search, and replaces it under a new random one. Its checkpoints are
+     * found likewise. These are the keys of the Python and the JavaScript library. */
+    {"langgraph",
+     "store:* store_vectors:* checkpoint:* checkpoint_blob:* checkpoint_latest:* checkpoint_write:* "
+     "current_checkpoint:* write_keys_zset:* write_registry:*",
+     {NULL}},
     {"laravel", LARAVEL_PATTERNS, {"laravel"}},
     /* Applications name their objects. An object's further keys are {NAME}:... and redisson_...:{NAME},
      * without the braces if NAME has a hash tag. Its scripts also declare such channels as keys. */

@@ -8,6 +8,7 @@ WEFT_APP_JOBS sets the number of jobs. `make queues` runs 2,000, and adds the fa
 """
 import collections
 import contextlib
+import fnmatch
 import json
 import os
 import signal
@@ -20,6 +21,8 @@ from run import install  # first: it adds test/support to the path
 
 from harness import Skip, equal, true, wait_for, wait_until
 from homes import homed, insist, others, wait_home
+import npm
+import server as servers
 import topologies
 
 suite = topologies.Suite('apps-cluster')
@@ -189,6 +192,20 @@ def a_lock_has_one_holder_and_a_limit_is_exact(t):
     with three_nodes(t, '@redlock rlflx:*') as cluster:
         subprocess.run(['node', 'members.js', str(JOBS // 100 + 1), *(str(s.port) for s in cluster.nodes.values())],
                        cwd=folder, check=True, timeout=PATIENCE_S)
+
+
+@suite.test
+def a_langgraph_agent_keeps_its_memory_from_node_to_node(t):
+    folder = os.path.join(servers.ROOT, 'build', 'langchain')
+    npm.install(os.path.join(servers.ROOT, 'test', 'apps', 'langchain'), folder)
+    with three_nodes(t, '@langgraph') as cluster:
+        cluster.network.delay_s = 0.01  # a node that did not ask the home would miss the last write
+        subprocess.run(['node', 'langgraph.js', *(str(s.port) for s in cluster.nodes.values())], cwd=folder,
+                       env={'PATH': os.environ['PATH']}, check=True, timeout=PATIENCE_S)
+        patterns = cluster.call(1, 'CONFIG', 'GET', 'cluster-home-keys')[1].split()
+        keys = cluster.call(1, 'KEYS', '*')
+        true(keys, 'it has stored something')
+        equal([key for key in keys if not any(fnmatch.fnmatchcase(key, x) for x in patterns)], [], 'without a home')
 
 
 if __name__ == '__main__':

@@ -1,8 +1,8 @@
 #!/usr/bin/python3
-"""The presets for Laravel, asynq, Redisson and Resque (src/command/home_presets.h).
+"""The presets for Laravel, asynq, Redisson, Resque and LangGraph (src/command/home_presets.h).
 
 The clients here make the calls of those libraries on their keys, in scripts of our own, from all nodes at once.
-test/apps/cluster_test.py runs the real Laravel.
+test/apps/cluster_test.py runs the real Laravel and LangGraph.js.
 """
 import concurrent.futures
 import os
@@ -12,7 +12,7 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 import server as servers  # noqa: E402
 from cluster import Cluster, config_file  # noqa: E402
-from harness import Suite, equal, true  # noqa: E402
+from harness import Suite, equal, true, wait_for  # noqa: E402
 from homes import homed, insist  # noqa: E402
 
 suite = Suite('presets of home keys')
@@ -140,6 +140,25 @@ def each_job_and_lock_goes_to_one_node(t):
 @suite.test
 def scripts_find_all_their_keys_with_a_replication_factor(t):
     check_libraries(t, '--cluster-replication-factor', 1)
+
+
+@suite.test
+def a_langgraph_item_that_the_nodes_replace_in_turn_exists_once(t):
+    """The links are slower than the client, so a node that did not ask the home would miss the last write."""
+    def find(node):
+        return cluster.call(node, 'FT.SEARCH', 'store', '@prefix:(users ada) @key:{mood}', 'NOCONTENT')[1:]
+    with homed(t, 3, keys='h:* @langgraph') as cluster:
+        cluster.call(1, 'FT.CREATE', 'store', 'ON', 'JSON', 'PREFIX', 1, 'store:',
+                     'SCHEMA', '$.prefix', 'AS', 'prefix', 'TEXT', '$.key', 'AS', 'key', 'TAG')
+        for node in cluster.nodes:
+            wait_for(lambda: cluster.call(node, 'FT._LIST'), [b'store'], 'the indexes')
+        cluster.network.delay_s = 0.02
+        for turn in range(6):
+            node = turn % 3 + 1
+            for old in find(node):
+                cluster.call(node, 'DEL', old)
+            cluster.call(node, 'JSON.SET', 'store:%d' % turn, '$', '{"prefix":"users.ada","key":"mood"}')
+        equal([find(node) for node in cluster.nodes], [[b'store:5']] * 3)
 
 
 @suite.test

@@ -149,6 +149,9 @@ static void templates_have_the_keys_of_their_libraries(void **state)
     (void)state;
     static const char *const cases[][16] = {
         {"@asynq", "asynq:{default}:pending", "asynq:{low}:t:1", "asynq:queues", "asynq:sema:mail"},
+        {"@langgraph", "store:01J0", "store_vectors:01J0", "checkpoint:7::1f0a", "checkpoint_blob:7::said:2",
+         "checkpoint_latest:7:__empty__", "checkpoint_write:7::1f0a:b2:0", "write_keys_zset:7::1f0a",
+         "write_registry:7:__empty__:shallow", "current_checkpoint:7:__empty__:shallow"},
         {"@laravel", "laravel_database_queues:default", "laravel-database-queues:{mail}:reserved",
          "laravel_horizon:master:a", "laravel_database_laravel_cache:laravel_unique_job:App\\Jobs\\Mail7",
          "laravel_database_laravel_unique_job:Mail:7",
@@ -166,6 +169,8 @@ static void templates_have_the_keys_of_their_libraries(void **state)
         {"@resque=shop", "shop:queue:mail"},
     };
     static const char *const ordinary[] = {"session:1",
+                                           "storefront:1",
+                                           "checkpoints:1",
                                            "laravel_database_laravel_cache:user:1",
                                            "laravel_database_laravel_cache:block:1",
                                            "laravel_database_laravel_cache:user:session:1",
