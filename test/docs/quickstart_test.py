@@ -22,6 +22,7 @@ import npm  # noqa: E402
 import resp  # noqa: E402
 import server as servers  # noqa: E402
 import suite as redis_source  # noqa: E402
+import topologies  # noqa: E402
 from admin import Admin, Suite  # noqa: E402
 from harness import equal, true, wait_for, wait_until  # noqa: E402
 from mock_store import MockStore  # noqa: E402
@@ -167,6 +168,39 @@ def search(t, reader, session):
     reader.start('weft-server')
     commands, shown = prompted(reader, session.commands, '> ')
     equal(reader.session(commands, 'redis-cli').splitlines(), shown)
+
+
+def check_semantic_cache(t, reader, cache, program, session, topology):
+    """The second run goes through another node, if there is one."""
+    source, installed = os.path.join(TESTS, 'apps', 'langchain'), os.path.join(manual.ROOT, 'build', 'langchain')
+    locked = json.loads(manual.read('test/apps/langchain/package.json'))['dependencies']
+    named = dict(word.rsplit('@', 1) for word in manual.inline(cache.page, 'npm ').split()[2:])
+    equal(named, {name: locked[name] for name in named}, 'the versions on the page')
+    npm.install(source, installed)
+    os.symlink(installed + '/node_modules', reader.path('node_modules'))
+    reader.write('cache.mjs', reader.localize(cache.text))
+    reader.write('ask.mjs', reader.localize(program.text))
+    (command,), shown = prompted(reader, session.commands, r'\$ ')
+    with topologies.start(t.options.server, topology, 2, port=reader.ports[6379]) as first:
+        equal(reader.run(command).splitlines(), shown)
+        second = first if topology == 'single' else first.peers[0]
+        wait_for(lambda: reader.ask(second.port, 'FT.SEARCH', 'replies', '*', 'LIMIT', 0, 0), [2], 'the entries')
+        equal(reader.run('REDIS_URL=redis://127.0.0.1:%d %s' % (second.port, command)).splitlines(),
+              [line for line in shown if line != '(calling the model)'])
+        equal([reader.ask(6379, 'TTL', key) > 0 for key in reader.ask(6379, 'KEYS', 'reply:*')], [True, True])
+
+
+SEMANTIC_CACHE = 'docs/develop/semantic-cache.md', 'import { BaseCache', 'import { SimpleChatModel', '$ node'
+
+
+@follows(*SEMANTIC_CACHE)
+def semantic_cache_on_one_node(t, reader, *blocks):
+    check_semantic_cache(t, reader, *blocks, 'single')
+
+
+@follows(*SEMANTIC_CACHE)
+def semantic_cache_in_active_active(t, reader, *blocks):
+    check_semantic_cache(t, reader, *blocks, 'active-active')
 
 
 @follows('docs/operate/eviction.md', 'maxmemory')

@@ -273,7 +273,7 @@ SLOW = [
     waiting('lifecycle', 50, 'test/docs/lifecycle_test.py --server {server} --admin {admin} --shards 1',
             covers=('docs/operate/lifecycle.md', 'tools/admin/')),
     busy('quickstart', 10, 'test/docs/quickstart_test.py --server {server} --admin {admin}', needs=PACKAGES,
-         covers=('README.md',)),
+         covers=('README.md', 'docs/develop/semantic-cache.md')),
     # home
     waiting('home-causal', 12, 'test/blackbox/home/home_causal_test.py --server {server} --shards 2'),
     waiting('home-copy', 60, 'test/blackbox/home/home_copy_test.py --server {server} --shards 2', parts=2),
