@@ -249,6 +249,37 @@ def a_full_member_evicts_first_for_home_keys_and_when_cut_off(t):
             check_peak(home, 'SET %s on a full member' % key, LIMIT_MB // 4, LIMIT_MB)
 
 
+def check_bulk_write(c, server, what, backlog_mb):
+    names = ['new:%d' % i for i in range(3000)]
+    equal(c('MSET', *(word for name in names for word in (name, NOISE[:4000]))), b'OK')
+    equal(c('EXISTS', *names), len(names))
+    check_peak(server, what, backlog_mb, LIMIT_MB)
+
+
+@suite.test
+def the_home_evicts_first_for_a_bulk_write_that_is_forwarded(t):
+    with homed(t, 2, *LIMIT, *EVICTS, keys='*') as cluster:
+        home = wait_home(cluster)
+        fill(cluster.nodes[home].conn(timeout=300), 78)
+        check_bulk_write(cluster.nodes[3 - home].conn(timeout=300), cluster.nodes[home], 'a full home', LIMIT_MB // 4)
+
+
+@suite.test
+def a_member_evicts_first_for_a_bulk_write_while_it_catches_up(t):
+    with Cluster(t, 2, [*LIMIT, *EVICTS, '--appendonly', 'yes'],
+                 each=lambda node: ('--cluster-backlog-size', '1mb') if node == 1 else ()) as cluster:
+        cluster.network.isolate(2)
+        cluster.network.close_cut_links()
+        fill(cluster.nodes[1].conn(timeout=300), 8, 'missed:')
+        c, repairs = cluster.nodes[2].conn(timeout=300), cluster.repairs(2)
+        fill(c, 68)
+        cluster.network.rates = {(1, 2): 2e4, (2, 1): 2e4}
+        cluster.heal(settles=False)
+        wait_until(lambda: cluster.peer(2, 1)['link'] == 'up', 60, 'they are linked')
+        check_bulk_write(c, cluster.nodes[2], 'a full member during a repair', LIMIT_MB // 4)
+        equal(cluster.repairs(2), repairs, 'the repair has not ended')
+
+
 @suite.test
 def a_write_that_will_not_run_evicts_nothing_for_copies(t):
     server, value = t.start([*LIMIT, *EVICTS, '--appendonly', 'yes']), NOISE * 14
