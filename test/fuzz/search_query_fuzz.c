@@ -72,7 +72,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
             check_node(&query, query.root, 1);
             if (query.knn) check_node(&query, query.knn, 1);
         } else {
-            CHECK(error.text[0] && !strpbrk(error.text, "\r\n"));
+            CHECK(error.text[0]);
         }
         search_arena_free(&arena);
     }

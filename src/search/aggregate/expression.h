@@ -4,6 +4,7 @@
 
 #include "search/aggregate/columns.h"
 #include "search/aggregate/run.h"
+#include "search/base/parameters.h"
 
 #define EXPRESSION_ARGUMENTS_MAX 32U
 
@@ -45,7 +46,7 @@ struct expression {
 
 /* NULL: see `error`. */
 const struct expression *expression_parse(struct slice text, struct columns *columns,
-                                          const struct pipeline_setup *setup, struct search_error *error);
+                                          struct search_parameters *parameters, struct search_error *error);
 
 /* Functions make their strings and lists in [kept, at), which is reused unless the result needs it. */
 struct evaluator {

@@ -5,6 +5,7 @@
 
 #include "base/number.h"
 #include "search/aggregate/functions.h"
+#include "search/text/character.h"
 
 #define DEPTH_MAX 64U
 #define TERMS_MAX 1024U
@@ -20,7 +21,7 @@ static const struct {
 struct expression_parser {
     const char *begin, *at, *end;
     struct columns *columns;
-    const struct pipeline_setup *setup;
+    struct search_parameters *parameters;
     struct search_error *error;
     unsigned depth, terms;
 };
@@ -65,7 +66,7 @@ static bool is_digit(char c)
 
 static bool is_in_name(char c)
 {
-    return is_digit(c) || ((c | 32) >= 'a' && (c | 32) <= 'z') || c == '_' || c == '.' || (uint8_t)c >= 128;
+    return character_is_in_word(c) || c == '.';
 }
 
 static bool is_punctuation(char c)
@@ -75,8 +76,7 @@ static bool is_punctuation(char c)
 
 static void skip_spaces(struct expression_parser *parser)
 {
-    while (parser->at < parser->end && (*parser->at == ' ' || (*parser->at >= '\t' && *parser->at <= '\r')))
-        parser->at++;
+    while (parser->at < parser->end && character_is_space(*parser->at)) parser->at++;
 }
 
 static bool take(struct expression_parser *parser, const char *symbol)
@@ -139,13 +139,10 @@ static struct expression *parse_property(struct expression_parser *parser)
 
 static struct expression *parse_parameter(struct expression_parser *parser)
 {
-    struct slice name;
-    if (!read_text(parser, 0, &name)) return NULL;
-    for (size_t i = 0; i < parser->setup->parameter_count; i++)
-        if (slice_equal(parser->setup->parameters[2 * i], name))
-            return add_constant(parser, value_of_string(parser->setup->parameters[2 * i + 1]));
-    search_fail(parser->error, "No such parameter `%.*s`", SEARCH_SHOWN(name));
-    return NULL;
+    struct slice name, value;
+    if (!read_text(parser, 0, &name) || !parameters_look_up(parser->parameters, name, &value, parser->error))
+        return NULL;
+    return add_constant(parser, value_of_string(value));
 }
 
 static struct expression *parse_call(struct expression_parser *parser, struct slice name)
@@ -233,9 +230,10 @@ static struct expression *parse_chain(struct expression_parser *parser, unsigned
 }
 
 const struct expression *expression_parse(struct slice text, struct columns *columns,
-                                          const struct pipeline_setup *setup, struct search_error *error)
+                                          struct search_parameters *parameters, struct search_error *error)
 {
-    struct expression_parser parser = {text.ptr, text.ptr, text.ptr + text.len, columns, setup, error, 0, 0};
+    struct expression_parser parser = {text.ptr, text.ptr, text.ptr + text.len, columns, parameters, error,
+                                       0,        0};
     if (text.len > BYTES_MAX) return fail_limit(&parser, BYTES_MAX, "bytes");
     const struct expression *expression = parse_chain(&parser, 0);
     skip_spaces(&parser);

@@ -4,6 +4,9 @@
 #include "search/aggregate/distinct.h"
 #include "search/aggregate/reducer.h"
 
+/* A row joins a group for each combination of the items of its lists, which would grow exponentially. */
+#define COMBINATIONS_MAX 65536U
+
 /* A group is a ring of members in their order. Its entry has the number of the last one, plus 1. */
 struct group_member {
     uint32_t row, next;
@@ -94,6 +97,24 @@ static bool choose_keys(struct grouping *grouping, const struct table_cell *row)
     return is_last;
 }
 
+/* One list alone may have any length. */
+static bool check_combinations(const struct grouping *grouping, const struct table_cell *row,
+                               struct aggregate_run *run)
+{
+    uint64_t count = 1;
+    for (uint32_t i = 0; i < grouping->key_count; i++) {
+        const struct table_cell key = row[grouping->key_slots[i]];
+        if (key.kind != SEARCH_LIST || key.len <= 1) continue;
+        if (count > 1 && count * key.len > COMBINATIONS_MAX) {
+            run->has_failed = true;
+            return search_fail(run->error, "The lists of a row form too many groups: the limit is %u",
+                               COMBINATIONS_MAX);
+        }
+        count *= key.len;
+    }
+    return true;
+}
+
 static struct group_member *member_at(const struct grouping *grouping, uint32_t index)
 {
     return pages_at(&grouping->members, index);
@@ -122,6 +143,7 @@ static bool link_some(struct grouping *grouping, const struct pages *table, cons
     while (grouping->position < order->count) {
         if (!run_may_continue(run)) return false;
         const uint32_t row = *order_at(order, grouping->position);
+        if (!grouping->combination && !check_combinations(grouping, pages_at(table, row), run)) return false;
         const bool is_last = choose_keys(grouping, pages_at(table, row));
         if (!link_row(grouping, row, run)) return false;
         grouping->combination = is_last ? 0 : grouping->combination + 1;

@@ -8,8 +8,9 @@ struct pipeline *pipeline_create(struct search_arena *arena, const struct pipeli
 {
     struct search_error error = {""};
     struct pipeline *pipeline = search_alloc(arena, 1, sizeof *pipeline);
-    if (!pipeline) return NULL;
-    pipeline->setup = *setup;
+    if (!pipeline ||
+        !parameters_init(&pipeline->parameters, setup->parameters, setup->parameter_count, arena))
+        return NULL;
     pipeline->loaded = (struct columns){.arena = arena, .schema = setup->schema};
     pipeline->columns = &pipeline->loaded;
     pipeline->order = pipeline->spare = pages_of(sizeof(uint32_t));

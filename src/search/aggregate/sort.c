@@ -1,18 +1,33 @@
 /* See sort.h. */
 #include "search/aggregate/sort.h"
 
+#include "search/text/character.h"
+
+#define UNICODE_END 0x110000
+
 static uint64_t smaller(uint64_t a, uint64_t b)
 {
     return a < b ? a : b;
 }
 
+/* A byte that is not UTF-8 comes after all characters. */
+static int32_t take_lower(struct slice *text)
+{
+    int32_t code;
+    const uint8_t first = (uint8_t)*text->ptr;
+    const size_t len = character_read(text->ptr, text->ptr + text->len, &code);
+    *text = (struct slice){text->ptr + len, text->len - len};
+    if (first < 0x80) return (int32_t)lower_8(first);
+    return code < 0 ? UNICODE_END + first : utf8proc_tolower(code);
+}
+
 static int compare_without_case(struct slice a, struct slice b)
 {
-    for (size_t i = 0; i < a.len && i < b.len; i++) {
-        const int order = (int)lower_8((uint8_t)a.ptr[i]) - (int)lower_8((uint8_t)b.ptr[i]);
+    while (a.len && b.len) {
+        const int order = take_lower(&a) - take_lower(&b);
         if (order) return order;
     }
-    return (a.len > b.len) - (a.len < b.len);
+    return (a.len > 0) - (b.len > 0);
 }
 
 int sort_compare(const struct sort_key *key, struct search_value a, struct search_value b)

@@ -3,6 +3,7 @@
 
 #define STEPS_MAX     128U
 #define SORT_KEYS_MAX 32U
+#define SORTED_ROWS   10U /* by default */
 
 static const char *const step_names[] = {"LOAD", "APPLY", "FILTER", "GROUPBY", "SORTBY", "LIMIT", NULL};
 
@@ -79,7 +80,7 @@ static bool parse_expression(struct pipeline *pipeline, struct pipeline_step *st
 {
     struct column column = {.shows_null = true};
     if (!args_text(args, step_names[step->kind], &column.name)) return false;
-    step->expression = expression_parse(column.name, pipeline->columns, &pipeline->setup, args->error);
+    step->expression = expression_parse(column.name, pipeline->columns, &pipeline->parameters, args->error);
     if (!step->expression || step->kind == STEP_FILTER) return step->expression != NULL;
     if (args_take(args, "AS") && !args_text(args, "AS", &column.name)) return false;
     if (!columns_define(pipeline->columns, &column, args->error)) return false;
@@ -102,8 +103,36 @@ static bool parse_sort_key(struct columns *columns, struct search_args *list, st
     return true;
 }
 
-static bool parse_sort(struct columns *columns, struct pipeline_step *step, struct search_args *args)
+/* The last step of this kind since the last GROUPBY; or NULL. */
+static struct pipeline_step *find_recent(const struct pipeline *pipeline, enum pipeline_step_kind kind)
 {
+    for (uint32_t i = pipeline->step_count; i-- > 0 && pipeline->steps[i].kind != STEP_GROUPBY;)
+        if (pipeline->steps[i].kind == kind) return &pipeline->steps[i];
+    return NULL;
+}
+
+static bool is_last(const struct pipeline *pipeline, const struct pipeline_step *step)
+{
+    return step + 1 == pipeline->steps + pipeline->step_count;
+}
+
+/* Redis makes one step of a SORTBY and a LIMIT, in either order. So a sort takes over a LIMIT just before it,
+ * unless that belongs to an earlier sort. */
+static void choose_sorted_rows(struct pipeline *pipeline, struct pipeline_step *step, uint64_t max)
+{
+    const struct pipeline_step *limit = find_recent(pipeline, STEP_LIMIT);
+    step->count = limit ? UINT64_MAX : SORTED_ROWS;
+    if (limit && is_last(pipeline, limit) && !find_recent(pipeline, STEP_SORTBY)) {
+        step->offset = limit->offset;
+        step->count = limit->count;
+        pipeline->step_count--;
+    }
+    if (max) step->count = max;
+}
+
+static bool parse_sort(struct pipeline *pipeline, struct pipeline_step *step, struct search_args *args)
+{
+    struct columns *columns = pipeline->columns;
     struct search_args list;
     struct sort_key *keys = search_alloc(columns->arena, SORT_KEYS_MAX, sizeof *keys);
     size_t count = 0;
@@ -116,8 +145,8 @@ static bool parse_sort(struct columns *columns, struct pipeline_step *step, stru
         if (!parse_sort_key(columns, &list, &keys[count++])) return false;
     }
     if (args_take(args, "MAX") && !args_integer(args, "MAX", 0, INT64_MAX, &max)) return false;
-    step->count = max ? (uint64_t)max : UINT64_MAX;
-    step->sort = sort_begin(keys, count, step->count);
+    choose_sorted_rows(pipeline, step, (uint64_t)max);
+    step->sort = sort_begin(keys, count, step->offset + step->count);
     return true;
 }
 
@@ -129,10 +158,13 @@ static bool parse_limit(struct pipeline *pipeline, struct pipeline_step *step, s
         return false;
     step->offset = (uint64_t)offset;
     step->count = (uint64_t)count;
-    /* A sort just before it need not order the rows that it drops. */
-    struct pipeline_step *previous = pipeline->step_count ? &pipeline->steps[pipeline->step_count - 1] : NULL;
-    if (previous && previous->kind == STEP_SORTBY && previous->sort.wanted > step->offset + step->count)
-        previous->sort.wanted = step->offset + step->count;
+    /* It replaces a sort's MAX or default. A sort just before it need not order the rows that it drops. */
+    struct pipeline_step *sort = find_recent(pipeline, STEP_SORTBY);
+    const struct pipeline_step *earlier = find_recent(pipeline, STEP_LIMIT);
+    if (!sort || (earlier && earlier > sort)) return true;
+    sort->offset = 0;
+    sort->count = UINT64_MAX;
+    sort->sort.wanted = is_last(pipeline, sort) ? step->offset + step->count : UINT64_MAX;
     return true;
 }
 
@@ -142,7 +174,7 @@ static bool parse_arguments(struct pipeline *pipeline, struct pipeline_step *ste
     case STEP_GROUPBY:
         step->grouping = grouping_parse(args, &pipeline->columns);
         return step->grouping != NULL;
-    case STEP_SORTBY: return parse_sort(pipeline->columns, step, args);
+    case STEP_SORTBY: return parse_sort(pipeline, step, args);
     case STEP_LIMIT: return parse_limit(pipeline, step, args);
     default: return parse_expression(pipeline, step, args);
     }

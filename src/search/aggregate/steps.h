@@ -19,7 +19,7 @@ struct pipeline_step {
 };
 
 struct pipeline {
-    struct pipeline_setup setup;
+    struct search_parameters parameters;
     struct columns loaded;   /* before the first GROUPBY */
     struct columns *columns; /* after the last step */
     struct pipeline_step *steps;

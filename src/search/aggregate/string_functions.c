@@ -15,7 +15,7 @@ static struct search_value call_change_case(const struct function_call *call)
 {
     if (!are_strings(call)) return value_null();
     const struct slice text = call->values[0].string;
-    char *out = function_alloc(call, text.len);
+    char *out = function_check_size(call, text.len) ? function_alloc(call, text.len) : NULL;
     if (!out) return value_null();
     for (size_t i = 0; i < text.len; i++)
         out[i] = (char)(text.ptr[i] ^ ((unsigned)(text.ptr[i] - call->function->variant) < 26 ? 32 : 0));
@@ -61,6 +61,7 @@ static struct search_value call_contains(const struct function_call *call)
     if (!are_strings(call)) return value_null();
     const struct slice text = call->values[0].string, part = call->values[1].string;
     if (!part.len) return value_of_number((double)text.len + 1);
+    if (part.len > text.len) return value_of_number(0);
     uint32_t *borders = function_alloc(call, part.len * sizeof *borders), matched = 0, count = 0;
     if (!borders) return value_null();
     borders[0] = 0;

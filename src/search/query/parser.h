@@ -5,6 +5,7 @@
 #ifndef WEFT_SEARCH_QUERY_PARSER_H
 #define WEFT_SEARCH_QUERY_PARSER_H
 
+#include "search/base/parameters.h"
 #include "search/query/query.h"
 
 #define PARSER_END      (-1)
@@ -26,8 +27,7 @@ struct parser {
     struct buffer scratch;
     struct parser_scope scope;
     bool is_searched[SCHEMA_FIELDS_MAX]; /* an indexed text field that INFIELDS allows */
-    const struct slice **parameters;     /* their names, sorted; each value follows its name */
-    size_t parameter_bytes_left;
+    struct search_parameters parameters;
     unsigned depth;
 };
 
@@ -66,9 +66,6 @@ const char *parser_closing_quote(const struct parser *parser, const char *openin
 bool parser_take_quoted(struct parser *parser, struct slice *inside);
 bool parser_unescape(struct parser *parser, struct slice *text);
 int parser_find_field(struct parser *parser, struct slice name); /* `name` is in the query. -1: an error */
-
-/* parameters.c */
-bool parser_index_parameters(struct parser *parser);
 bool parser_look_up(struct parser *parser, struct slice name, struct slice *value);
 bool parser_value(struct parser *parser, struct slice *value); /* an argument, or the parameter it names */
 

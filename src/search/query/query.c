@@ -163,7 +163,10 @@ static bool set_default_scope(struct parser *parser)
 static bool parse_whole(struct parser *parser)
 {
     struct query *query = parser->query;
-    if (!parser_index_parameters(parser) || !set_default_scope(parser)) return false;
+    const struct query_options *options = parser->options;
+    if (!parameters_init(&parser->parameters, options->parameters, options->parameter_count, parser->arena))
+        return search_lack_memory(parser->error);
+    if (!set_default_scope(parser)) return false;
     if (parser_next(parser) != PARSER_END) query->root = expression(parser);
     if (!query->root) query->root = parser_node(parser, QUERY_NOTHING);
     if (parser_has_failed(parser) || (parser_take_arrow(parser, "[") && !parser_knn(parser))) return false;
@@ -189,7 +192,5 @@ bool query_parse(struct query *query, struct slice text, const struct schema *sc
     const bool is_parsed = parse_whole(&parser);
     buffer_free(&parser.scratch);
     CHECK(is_parsed != parser_has_failed(&parser));
-    /* An error may quote the client's text, but its reply must be one line. */
-    for (char *at = error->text; (at = strpbrk(at, "\r\n"));) *at = ' ';
     return is_parsed;
 }

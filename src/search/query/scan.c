@@ -1,4 +1,4 @@
-/* The symbols, words and names of a query. See parser.h. */
+/* The symbols, words, names and values of a query. See parser.h. */
 #include <stdio.h>
 
 #include "search/query/parser.h"
@@ -151,4 +151,17 @@ int parser_find_field(struct parser *parser, struct slice name)
     if (field < 0)
         search_fail(parser->error, "Unknown field at offset %td near %.*s", offset, SEARCH_SHOWN(name));
     return field;
+}
+
+bool parser_look_up(struct parser *parser, struct slice name, struct slice *value)
+{
+    return parameters_look_up(&parser->parameters, name, value, parser->error);
+}
+
+bool parser_value(struct parser *parser, struct slice *value)
+{
+    if (parser_take(parser, "$")) return parser_look_up(parser, parser_word(parser), value);
+    if (parser_take_quoted(parser, value)) return parser_unescape(parser, value);
+    *value = parser_argument(parser);
+    return value->len ? parser_unescape(parser, value) : parser_fail(parser, "expected a value");
 }

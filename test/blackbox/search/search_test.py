@@ -146,7 +146,7 @@ def a_cursor_returns_each_row_once(t):
     c = t.server.conn()
     c(TAGS)
     c.pipeline([('HSET', 'k:%d' % i, 'n', i) for i in range(25)])
-    page, cursor = c('FT.AGGREGATE i * SORTBY 1 @n WITHCURSOR COUNT 10')
+    page, cursor = c('FT.AGGREGATE i * SORTBY 1 @n MAX 100 WITHCURSOR COUNT 10')
     rows = page[1:]
     c('DEL k:24')
     while cursor:

@@ -16,28 +16,31 @@ static struct schema_field fields[] = {
     {.name = {"t", 1}, .kind = FIELD_TAG, .flags = FIELD_SORTABLE},
 };
 static const struct schema schema = {.fields = fields, .field_count = 2};
-static const struct slice parameters[] = {{"p", 1}, {"7", 1}};
+static char long_value[(1 << 20) + 1];
+static const struct slice parameters[] = {{"p", 1}, {"6", 1},    {"p", 1},
+                                          {"7", 1}, {"long", 4}, {long_value, sizeof long_value}};
 static const char *const tags[] = {"b", "a", "b", NULL, "C"};
 
 struct trial {
     size_t rows, limit, bytes;
     int64_t work;
+    const char *const *tags; /* five; NULL: the usual ones */
     struct search_error error;
     char text[1024];
 };
 
 /* Row i has n = 3 * i modulo the number of rows, and one of `tags`. */
-static bool add_row(struct pipeline *pipeline, size_t i, size_t rows)
+static bool add_row(struct pipeline *pipeline, size_t i, const struct trial *trial)
 {
     const struct pipeline_inputs inputs = pipeline_inputs(pipeline);
     const struct slice pairs[] = {SLICE("n"), SLICE("raw"), SLICE("x"), SLICE("y")};
-    const char *tag = tags[i % 5];
+    const char *tag = (trial->tags ? trial->tags : tags)[i % 5];
     struct search_value values[8] = {0};
     for (size_t k = 0; k < inputs.count; k++) {
         if (slice_equal(inputs.names[k], SLICE("n")))
-            values[k] = (struct search_value){.kind = SEARCH_NUMBER, .number = (double)(3 * i % rows)};
+            values[k] = (struct search_value){.kind = SEARCH_NUMBER, .number = (double)(3 * i % trial->rows)};
         if (slice_equal(inputs.names[k], SLICE("t")) && tag)
-            values[k] = (struct search_value){.kind = SEARCH_STRING, .string = {tag, 1}};
+            values[k] = (struct search_value){.kind = SEARCH_STRING, .string = {tag, strlen(tag)}};
     }
     return pipeline_add_row(pipeline, values, pairs, 2);
 }
@@ -59,7 +62,8 @@ static void show(const struct pipeline *pipeline, char *text)
 
 static bool run_steps(struct trial *trial, struct search_args args, struct search_arena *arena)
 {
-    const struct pipeline_setup setup = {.schema = &schema, .parameters = parameters, .parameter_count = 1};
+    const struct pipeline_setup setup = {
+        .schema = &schema, .parameters = parameters, .parameter_count = ARRAY_LEN(parameters) / 2};
     struct pipeline *pipeline = pipeline_create(arena, &setup);
     if (!pipeline) return search_lack_memory(args.error);
     while (args_remain(&args)) {
@@ -70,12 +74,12 @@ static bool run_steps(struct trial *trial, struct search_args args, struct searc
         assert_ptr_equal(skipped.at, args.at);
     }
     for (size_t i = 0; i < trial->rows; i++)
-        if (!add_row(pipeline, i, trial->rows)) return search_lack_memory(args.error);
+        if (!add_row(pipeline, i, trial)) return search_lack_memory(args.error);
     enum pipeline_result result = PIPELINE_MORE;
     while (result == PIPELINE_MORE) {
         int64_t work = trial->work;
         result = pipeline_run_some(pipeline, &work, args.error);
-        assert_true(work > -2000);
+        assert_true(work > -2000 || result == PIPELINE_FAILED);
     }
     if (result == PIPELINE_DONE) show(pipeline, trial->text);
     return result == PIPELINE_DONE;
@@ -113,6 +117,31 @@ static void steps(void **state)
     expect("SORTBY 3 @t @n DESC MAX 2", "5 | t a n 3 | t b n 1");
     expect("SORTBY 1 @n LIMIT 1 2 FILTER 1", "2 | n 1 | n 2");
     expect("SORTBY 1 @n LIMIT 0 0", "5");
+}
+
+static void expect_of_20(const char *command, const char *want)
+{
+    assert_string_equal(run(&(struct trial){.rows = 20, .work = 1}, command), want);
+}
+
+static void a_sort_keeps_ten_rows_or_its_max_or_its_limit(void **state)
+{
+    expect_of_20("SORTBY 1 @n FILTER @n>7", "2 | n 8 | n 9");
+    expect_of_20("SORTBY 1 @n MAX 0 FILTER @n>7", "2 | n 8 | n 9");
+    expect_of_20("SORTBY 1 @n MAX 12 FILTER @n>9", "2 | n 10 | n 11");
+    expect_of_20("SORTBY 1 @n LIMIT 18 5", "20 | n 18 | n 19");
+    expect_of_20("SORTBY 1 @n MAX 1 LIMIT 11 2", "20 | n 11 | n 12");
+    expect_of_20("SORTBY 1 @n FILTER @n>14 LIMIT 1 2", "5 | n 16 | n 17");
+    expect_of_20("LIMIT 11 2 SORTBY 2 @n DESC", "20 | n 8 | n 7");
+    expect_of_20("SORTBY 1 @n LIMIT 0 12 SORTBY 2 @n DESC FILTER @n<2", "2 | n 1 | n 0");
+    expect_of_20("SORTBY 1 @n GROUPBY 0 REDUCE COUNT 0 AS c LIMIT 0 20", "1 | c 10");
+}
+
+static void a_sort_ignores_the_case_of_all_letters(void **state)
+{
+    static const char *const words[] = {"Éz", "\xff", "éa", "É", "Z"};
+    assert_string_equal(run(&(struct trial){.rows = 5, .work = 1, .tags = words}, "SORTBY 1 @t"),
+                        "5 | t Z | t É | t éa | t Éz | t \xff");
 }
 
 static void groups(void **state)
@@ -191,6 +220,10 @@ static void limits(void **state)
     expect_repeated("FILTER ", "(", 65, "The expression is too large: the limit is 64 levels");
     expect_repeated("FILTER 1", "+1", 1024, "The expression is too large: the limit is 1024 terms");
     expect_repeated("", "FILTER 1 ", 129, "Too many steps: the limit is 128");
+    expect_repeated("APPLY split('a,b') AS s GROUPBY 17", " @s", 17,
+                    "The lists of a row form too many groups: the limit is 65536");
+    expect_repeated("FILTER 1", "+$long", 17, "The query repeats more than 16777216 bytes of parameters");
+    expect("FILTER upper($long)", "The result of upper() is too large: the limit is 1048576 bytes");
 }
 
 static void many_rows(void **state)
@@ -220,9 +253,15 @@ static void lack_of_memory(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(steps),          cmocka_unit_test(groups), cmocka_unit_test(expressions),
-        cmocka_unit_test(errors),         cmocka_unit_test(limits), cmocka_unit_test(many_rows),
+        cmocka_unit_test(steps),
+        cmocka_unit_test(groups),
+        cmocka_unit_test(expressions),
+        cmocka_unit_test(errors),
+        cmocka_unit_test(limits),
+        cmocka_unit_test(many_rows),
         cmocka_unit_test(lack_of_memory),
+        cmocka_unit_test(a_sort_keeps_ten_rows_or_its_max_or_its_limit),
+        cmocka_unit_test(a_sort_ignores_the_case_of_all_letters),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
