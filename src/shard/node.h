@@ -60,8 +60,9 @@ enum node_point {
     NODE_PUBLISHES, /* has written messages that nobody sees yet */
     NODE_WAKES,     /* has published, and looks next who sleeps */
     NODE_SLEEPS,    /* has said that it sleeps, and looks next whether there is something to do */
-    NODE_LOOKED, /* has looked for deadlines, or for what a client waits for, and says next what it found */
-    NODE_MARKS,  /* has marked a partition, and looks next whether a script has them all */
+    NODE_LOOKED,   /* has looked for deadlines, or for what a client waits for, and says next what it found */
+    NODE_MARKS,    /* has marked a partition, and looks next whether a script has them all */
+    NODE_SEARCHED, /* a query has fixed its matches and still holds all partitions, but may reply later */
 };
 
 /* Threads beside the actors, which block on an io of their own. */

@@ -246,7 +246,12 @@ bool queries_prepare(struct command_context *ctx)
     session->job = &job->base;
     const int64_t work = FIRST_WORK << job->round;
     job->round += job->round < ROUNDS_MAX;
-    return advance(ctx, job, work);
+    const bool was_visiting = is_visiting(job->run);
+    const bool is_done = advance(ctx, job, work);
+    const struct node_host *host = &shard_node(ctx->shard)->host;
+    if (UNLIKELY(host->point != NULL) && was_visiting && !is_visiting(job->run))
+        host->point(host->context, ctx->shard, NODE_SEARCHED);
+    return is_done;
 }
 
 static void reply_result(struct command_context *ctx, struct job *job)
