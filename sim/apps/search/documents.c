@@ -1,5 +1,7 @@
 /* Reads the application's documents from a partition, without changing it. See search.h. */
+#include <ctype.h>
 #include <stdlib.h>
+#include <strings.h>
 
 #include "json/document/node.h"
 #include "sim/apps/search/search.h"
@@ -11,12 +13,12 @@ struct reading {
     struct search_document *documents;
 };
 
-static unsigned read_tags(struct slice text)
+static uint8_t read_tags(struct slice text)
 {
     unsigned tags = 0;
     for (size_t i = 0; i < text.len; i++)
         if (text.ptr[i] >= 'a' && text.ptr[i] < 'a' + SEARCH_TAGS) tags |= 1U << (text.ptr[i] - 'a');
-    return tags;
+    return (uint8_t)tags;
 }
 
 static bool read_number(struct slice text, long *number)
@@ -26,6 +28,36 @@ static bool read_number(struct slice text, long *number)
     snprintf(copy, sizeof copy, "%.*s", (int)text.len, text.ptr);
     *number = strtol(copy, &end, 10);
     return end != copy && !*end;
+}
+
+static bool read_place(struct slice text, struct search_document *document)
+{
+    for (uint8_t i = 0; i < SEARCH_PLACES; i++) {
+        if (!slice_equal(text, (struct slice){search_places[i], strlen(search_places[i])})) continue;
+        document->place = i;
+        document->has_place = true;
+    }
+    return document->has_place;
+}
+
+static bool is_word(const char *at, size_t len, const char *word)
+{
+    return len == strlen(word) && strncasecmp(at, word, len) == 0;
+}
+
+/* Of JSON, it takes the value with its quotes and brackets. */
+static void read_text(struct slice text, char letters[SEARCH_TEXT_MAX])
+{
+    size_t count = 0;
+    for (size_t at = 0, len; at < text.len; at += len ? len : 1) {
+        for (len = 0; at + len < text.len && isalpha((uint8_t)text.ptr[at + len]);) len++;
+        if (len ? is_word(text.ptr + at, len, SEARCH_STOP_WORD) : text.ptr[at] != '"') continue;
+        CHECK(count + 1 < SEARCH_TEXT_MAX);
+        letters[count] = '|';
+        for (int i = 0; i < SEARCH_WORDS; i++)
+            if (is_word(text.ptr + at, len, search_words[i].text)) letters[count] = (char)('a' + i);
+        count++;
+    }
 }
 
 static bool read_hash(const struct entry *entry, struct search_document *document)
@@ -46,6 +78,10 @@ static bool read_hash(const struct entry *entry, struct search_document *documen
             if (field.value.len != sizeof document->vector) return false;
             memcpy(document->vector, field.value.ptr, field.value.len);
             document->has_vector = true;
+        } else if (slice_equal(field.field, SLICE("g"))) {
+            if (!read_place(field.value, document)) return false;
+        } else {
+            read_text(field.value, document->texts[slice_equal(field.field, SLICE("w")) ? TEXT_W : TEXT_U]);
         }
     }
     return exists;
@@ -78,6 +114,10 @@ static bool read_json(const struct entry *entry, struct search_document *documen
             fits = document->has_number = read_number(item.value, &document->number);
         else if (slice_equal(item.name, SLICE("\"v\"")))
             fits = document->has_vector = read_json_vector(item.value, document->vector);
+        else if (slice_equal(item.name, SLICE("\"g\"")))
+            fits = read_place((struct slice){item.value.ptr + 1, item.value.len - 2}, document);
+        else
+            read_text(item.value, document->texts[slice_equal(item.name, SLICE("\"w\"")) ? TEXT_W : TEXT_U]);
     }
     buffer_free(&text);
     return fits;
@@ -95,13 +135,13 @@ static void read_entry(void *context, struct entry *entry)
     struct search_document document = {0};
     snprintf(document.key, sizeof document.key, "%.*s", (int)key.len, key.ptr);
     const unsigned long number = strtoul(strchr(document.key, '}') + 1, NULL, 10);
-    CHECK(number < SEARCH_KEYS);
+    CHECK(number < SEARCH_KEYS_MAX);
     document.is_indexed = reading->is_json ? read_json(entry, &document) : read_hash(entry, &document);
     reading->documents[number] = document;
 }
 
 void search_read_documents(struct partition *partition, bool is_json,
-                           struct search_document documents[SEARCH_KEYS])
+                           struct search_document documents[SEARCH_KEYS_MAX])
 {
     uint64_t cursor = 0;
     do cursor = partition_scan(partition, 0, cursor, read_entry, &(struct reading){is_json, documents});
