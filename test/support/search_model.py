@@ -94,7 +94,7 @@ def check_query(r, conn, index, documents, equal):
     else:
         numbers = [documents[key]['n'] for key in keys if 'n' in documents[key]]
         found = conn('FT.AGGREGATE', index, '(%s) @n:[0 +inf]' % text, 'GROUPBY', 1, '@n', 'REDUCE', 'COUNT', 0,
-                     'AS', 'c', 'SORTBY', 2, '@n', 'ASC', *options)
+                     'AS', 'c', 'SORTBY', 2, '@n', 'ASC', 'MAX', 1000, *options)
         equal(found[1:], [[b'n', b'%d' % n, b'c', b'%d' % numbers.count(n)] for n in sorted(set(numbers))], text)
 
 
