@@ -347,8 +347,8 @@ static void warn_of_modules(const struct load_snapshot *r)
     char line[320];
     if (!r->file.skipped_modules || !r->takes_common || r->only_checks || !host->log) return;
     snprintf(line, sizeof line,
-             "Skipped data that modules keep outside of keys (such as Valkey's search indexes), as weft "
-             "has no modules: %s",
+             "Skipped data that modules keep outside of keys, and that weft cannot read: %s. If search "
+             "indexes are missing, create them again",
              r->file.skipped_names);
     host->log(host->context, CONFIG_LOG_WARNING, line);
 }

@@ -205,10 +205,19 @@ static int append(struct rdb_file *file, struct rdb_scratch *to, size_t at, cons
     return RDB_OK;
 }
 
+/* Of such data only the ID is read. That of valkey-search holds all its vectors. */
+static bool is_in_foreign_module_data(const struct rdb_file *file)
+{
+    struct rdb_module module;
+    if (file->item != RDB_FILE_MODULE || !file->kept) return false;
+    struct rdb_reader head = {.at = file->value.bytes, .end = file->value.bytes + file->kept};
+    return rdb_module_read_id(&head, &module) == RDB_OK && !rdb_redisearch_is_module(&module);
+}
+
 /* The bytes of an unfinished item. */
 static int keep(struct rdb_file *file, const uint8_t *bytes, size_t len)
 {
-    if (file->has_name && !file->is_wanted) return RDB_OK;
+    if (file->has_name ? !file->is_wanted : is_in_foreign_module_data(file)) return RDB_OK;
     TRY(append(file, &file->value, file->kept, bytes, len));
     file->kept += len;
     return RDB_OK;
@@ -302,6 +311,16 @@ static int check_definitions(struct rdb_file *file, int result)
                                         : "the definition of a search index is damaged");
 }
 
+/* It is checked here, since a visitor that only verifies the file ignores it. */
+static int take_definition(struct rdb_file *file, struct slice code)
+{
+    size_t count;
+    struct slice *words = index_definition_read(code, &count);
+    if (!words) return check_definitions(file, count ? RDB_NO_MEMORY : RDB_CORRUPT);
+    free(words);
+    return check_definitions(file, file->visitor->library(file->visitor->context, code));
+}
+
 static int end_module(struct rdb_file *file, struct rdb_reader *r)
 {
     struct rdb_module module;
@@ -392,8 +411,7 @@ static int end_note(struct rdb_file *file, struct rdb_reader *r)
     if (rdb_read_string(r, &file->name, &name) != RDB_OK ||
         rdb_read_string(r, &file->second, &value) != RDB_OK)
         return fail(file, RDB_CORRUPT, "an auxiliary (AUX) field is damaged");
-    if (slice_equal(name, SLICE(RDB_INDEX_NOTE)) && index_is_definition(value))
-        return check_definitions(file, file->visitor->library(file->visitor->context, value));
+    if (slice_equal(name, SLICE(RDB_INDEX_NOTE))) return take_definition(file, value);
     file->visitor->note(file->visitor->context, name, value);
     return RDB_OK;
 }
@@ -403,6 +421,7 @@ static int end_library(struct rdb_file *file, struct rdb_reader *r)
     struct slice code;
     if (rdb_read_string(r, &file->name, &code) != RDB_OK)
         return fail(file, RDB_CORRUPT, "a function library is damaged");
+    if (index_is_definition(code)) return take_definition(file, code); /* 0.4.0 takes it for a library */
     if (file->visitor->library(file->visitor->context, code) == RDB_OK) return RDB_OK;
     return fail(file, RDB_NO_MEMORY, "out of memory for a function library");
 }

@@ -30,7 +30,7 @@ static bool read_header(struct slice *rest, char kind, uint64_t *count)
 {
     const char *end = rest->len && rest->ptr[0] == kind ? memchr(rest->ptr, '\n', rest->len) : NULL;
     const size_t len = end ? (size_t)(end - rest->ptr) + 1 : 0;
-    if (len < 4 || !number_parse_u64(rest->ptr + 1, len - 3, count)) return false;
+    if (len < 4 || end[-1] != '\r' || !number_parse_u64(rest->ptr + 1, len - 3, count)) return false;
     *rest = (struct slice){end + 1, rest->len - len};
     return true;
 }
@@ -40,6 +40,7 @@ static bool read_words(struct slice rest, struct slice *words, size_t count)
     for (size_t i = 0; i < count; i++) {
         uint64_t len;
         if (!read_header(&rest, '$', &len) || rest.len < 2 || len > rest.len - 2) return false;
+        if (memcmp(rest.ptr + len, "\r\n", 2) != 0) return false;
         words[i] = (struct slice){rest.ptr, len};
         rest = (struct slice){rest.ptr + len + 2, rest.len - len - 2};
     }

@@ -10,6 +10,9 @@
 #include <math.h>
 #include <stdlib.h>
 
+/* Of all definitions. Each alias repeats the name of its index, so the input's size is no bound. */
+#define DEFINITIONS_BYTES_MAX (16U << 20)
+
 /* Each encoding is named after what it added. 26 changed only indexes on disk, which are not read. */
 enum {
     ENCODING_FIRST = 17,
@@ -185,7 +188,7 @@ static void add_double(struct parser *p, const char *name, double number)
 static void add_definition(struct parser *p, const struct slice *words, size_t count)
 {
     struct buffer code = {0};
-    if (!is_ok(p)) return;
+    if (!require(p, buffer_len(&p->definitions.bytes) <= DEFINITIONS_BYTES_MAX)) return;
     index_definition_write(&code, words, count);
     strings_add(&p->definitions, (struct slice){code.begin, buffer_len(&code)});
     if (code.failed || p->definitions.bytes.failed) p->result = RDB_NO_MEMORY;

@@ -240,7 +240,7 @@ def module_data_outside_of_values_is_skipped_with_a_warning(t):
     wait_info(replica, slave_repl_offset=1000 + len(encode('PING')))
     for node in (t.start(args=['--import', write(t, data), *naming]), replica):
         equal(node.conn()('MGET', 'k', 'j'), [b'v', b'w'])
-        equal(node.log().count(b"as weft has no modules: 'ft_index0', 'scdtype00'\n"), 1, node.log_tail())
+        equal(node.log().count(b"weft cannot read: 'ft_index0', 'scdtype00'. "), 1, node.log_tail())
         equal(node.log().count(b"its value is kept: key 'k' in database 0\n"), 1, node.log_tail())
     c = restored.conn()
     equal((c('RESTORE', 'k', 0, payload(KEY_METADATA + b'\x00\x01v', 14)), c('GET', 'k')), (b'OK', b'v'))
