@@ -149,6 +149,22 @@ def from_three_sentinels_into_three_nodes_and_back(t):
 
 
 @suite.test
+def indexes_that_do_not_arrive_are_named(t):
+    new = t.start(SINGLE)
+    admin = Admin(t, '-p', new.port, 'migrate', '--yes')
+    for peer in 'valkey8', 'redis8':
+        tap = Tap(start_redis(t, peer=peer))    # makes it look as if the source had an index
+        tap.on_request = lambda data: data.replace(resp.encode(['FT._LIST']), resp.encode(['EVAL', 'return {"i"}', 0]))
+        if peer == 'valkey8':
+            equal([(item['kind'], item['name']) for item in admin.refuses('--force', tap.address)['lacks']],
+                  [('index', 'i')])
+        else:
+            for switch in ['--no-switch'], []:
+                result = admin(tap.address, *switch)
+                true(any("index 'i' cannot be queried" in text for text in result['warnings']), result)
+
+
+@suite.test
 def the_report_comes_first(t):
     old = start_redis(t, '--maxmemory-policy', 'allkeys-lfu')
     new = t.start([*SINGLE, '--databases', 4, '--maxmemory', '8mb'])

@@ -210,6 +210,7 @@ static void complete(const struct move *move)
         say("Writes were paused for %ld ms.", paused_ms);
     }
     fence_dismiss_clients(m->source);
+    survey_loaded_indexes(m->source, m->weft);
     if (TRY(m->source, "PING") && fence_read(m->source) == FENCE_NONE)
         fail("weft has opened, but %s has lost its fence, and may have newer writes", m->source->name);
     say("weft accepts writes, and %s refuses them. Point the clients at weft.", m->source->name);
@@ -301,6 +302,7 @@ void migrate_in(const struct migration *m)
     if (move.follows) follow(&move);
     if (options.no_switch) {
         run_on_failure(NULL, NULL);
+        survey_loaded_indexes(m->source, m->weft);
         say("To switch, run this command again without --no-switch.");
         return;
     }

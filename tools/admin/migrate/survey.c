@@ -83,6 +83,30 @@ static void compare_modules(struct client *source, struct client *weft)
     }
 }
 
+/* NULL or empty if the source has no search module. */
+static json_t *list_indexes(struct client *source)
+{
+    json_t *names = TRY(source, "FT._LIST");
+    if (!names && !client_got(source, "ERR unknown command"))
+        warn("cannot compare the search indexes (%s)", client_error(source));
+    return names;
+}
+
+/* Valkey's module is also called "search", but weft does not read its definitions. */
+static void compare_indexes(struct client *source)
+{
+    if (!json_object_get(client_info(source, "server"), "valkey_version")) return;
+    EACH(name, list_indexes(source))
+        report("lacks", "index", text_of(name), "is not taken over from Valkey; create it after the switch");
+}
+
+void survey_loaded_indexes(struct client *source, struct client *weft)
+{
+    EACH(name, list_indexes(source))
+        if (!TRY(weft, "FT.INFO", text_of(name)) && !client_got(weft, "NOPERM"))
+            warn("the search index '%s' cannot be queried (%s)", text_of(name), client_error(weft));
+}
+
 static void compare_databases(struct client *source, int64_t available)
 {
     json_t *databases = client_info(source, "keyspace"), *line;
@@ -172,6 +196,7 @@ void survey(struct client *source, const struct cluster *cluster)
     json_object_set(run_result(), "differences", differences);
     compare_commands(source, cluster->entry);
     compare_modules(source, cluster->entry);
+    compare_indexes(source);
     compare_databases(source, strtoll(client_config(cluster->entry, "databases"), NULL, 10));
     compare_memory(source, cluster);
     compare_users(source, cluster->entry);

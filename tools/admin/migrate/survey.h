@@ -7,5 +7,7 @@
 /* Prints what the source uses that weft lacks, and the users and settings that differ. The former ends the
  * run, unless --force is given. */
 void survey(struct client *source, const struct cluster *cluster);
+/* Once weft has the data: warns of each search index of the source that it lacks, or cannot query. */
+void survey_loaded_indexes(struct client *source, struct client *weft);
 
 #endif
