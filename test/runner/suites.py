@@ -389,6 +389,8 @@ SLOW = [
     waiting('upgrade-full-stop', 70, 'test/blackbox/upgrade/full_stop_test.py --server {server} --shards 2', parts=2),
     waiting('upgrade-groups', 5, 'test/blackbox/upgrade/group_upgrade_test.py --server {server} --shards 2',
             needs=LAST_RELEASE),
+    waiting('upgrade-search', 4, 'test/blackbox/upgrade/search_upgrade_test.py --server {server} --shards 2',
+            needs=LAST_RELEASE),
     waiting('upgrade-settings', 25, 'test/blackbox/upgrade/settings_upgrade_test.py --server {server} --shards 2',
             needs=LAST_RELEASE),
     waiting('upgrade-rolling', 180, 'test/blackbox/upgrade/rolling_upgrade_test.py --server {server} --shards 2',
