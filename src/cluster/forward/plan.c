@@ -245,6 +245,14 @@ static void plan_keys(const struct forward_shard *own, const struct forward_clie
     }
 }
 
+/* A cursor has to be on the client's node, so the home sends all matches in place of the result. */
+static bool may_open_cursor(const struct forward_call *call)
+{
+    for (int i = 3; call->command->handler == cmd_ft_aggregate && i < call->argc; i++)
+        if (slice_is_word(call->argv[i], "WITHCURSOR")) return true;
+    return false;
+}
+
 void plan_make(const struct forward_shard *own, const struct forward_client *client,
                const struct forward_call *call, struct forward_plan *plan)
 {
@@ -262,9 +270,8 @@ void plan_make(const struct forward_shard *own, const struct forward_client *cli
         plan->kind = PLAN_WHOLE;
         plan->node = own->home;
         plan->nodes = forward_bit(own->home);
-        /* A cursor has to be on the client's node. */
-        plan->is_alone |= command->handler == cmd_ft_aggregate ||
-                          (client->relay.is_part && command->flags & COMMAND_SEARCHES);
+        plan->is_alone |=
+            may_open_cursor(call) || (client->relay.is_part && command->flags & COMMAND_SEARCHES);
         if (plan->is_alone && command->flags & COMMAND_SEARCHES) plan->hole.kind = HOLE_PARTS;
     } else if (LIKELY(command->route == COMMAND_ROUTE_KEY && command->key_first < call->argc)) {
         const unsigned partition = plan_partition(call->argv[command->key_first]);
