@@ -25,16 +25,34 @@ static void read_rows(struct command_context *ctx, struct cursor *cursor)
     if (count == left) close_cursor(ctx->shard, cursor);
 }
 
+/* Those that clients have abandoned must not evict the cache. False: it has replied. */
+static bool has_room(struct command_context *ctx, const struct run *run)
+{
+    const struct catalog *catalog = catalog_of(ctx->shard);
+    const bool stays_open = pipeline_row_count(run->request.pipeline) > (size_t)run->request.cursor_rows;
+    size_t bytes = run->arena.bytes;
+    for (size_t i = 0; i < catalog->cursor_count; i++) bytes += (size_t)catalog->cursors[i].counted_bytes;
+    if (catalog->cursor_count == CURSORS_MAX)
+        reply_errorf(ctx->reply,
+                     "ERR Too many cursors are open: the limit is %d. End them with FT.CURSOR DEL",
+                     CURSORS_MAX);
+    else if (stays_open && run->arena.limit && bytes > 2 * run->arena.limit)
+        reply_errorf(ctx->reply,
+                     "OOM The open cursors would need more than the %zu bytes that 'maxmemory' allows them. "
+                     "End some with FT.CURSOR DEL",
+                     2 * run->arena.limit);
+    else
+        return true;
+    return false;
+}
+
 void cursors_open(struct command_context *ctx, struct run *run, int64_t counted_bytes)
 {
     struct catalog *catalog = catalog_of(ctx->shard);
     /* Random, so that one of another node or start is not mistaken for it. JavaScript has 53 bits. */
     const uint64_t id = 1 + prng_below(shard_prng(ctx->shard), (UINT64_C(1) << 52));
     struct cursor cursor = {.id = id, .run = run, .counted_bytes = counted_bytes};
-    if (catalog->cursor_count == CURSORS_MAX) {
-        reply_errorf(ctx->reply,
-                     "ERR Too many cursors are open: the limit is %d. End them with FT.CURSOR DEL",
-                     CURSORS_MAX);
+    if (!has_room(ctx, run)) {
         queries_count_memory(ctx->shard, &cursor.counted_bytes, 0);
         run_destroy(run);
         return;

@@ -21,6 +21,7 @@ struct catalog {
     struct definition **entries; /* in the order of their sources: the aliases, then the indexes */
     size_t count;
     struct upkeep_flags flags, stalled; /* the latter lack memory, and are flagged again by the next tick */
+    _Atomic(struct job *) leader;       /* the query that goes on while the others wait for memory; or NULL */
     /* These need partition 0. */
     struct cursor cursors[CURSORS_MAX];
     size_t cursor_count;

@@ -16,8 +16,9 @@
 #include "shard/take.h"
 #include "types/limits.h"
 
-#define FIRST_WORK (8 * (int64_t)LIMIT(carry_work)) /* with all partitions locked */
-#define ROUNDS_MAX 40
+#define FIRST_WORK  (8 * (int64_t)LIMIT(carry_work)) /* with all partitions locked */
+#define ROUNDS_MAX  40
+#define SMALL_BYTES (64U << 10) /* a query that holds no more never waits for others */
 
 struct job {
     struct session_job base;
@@ -26,6 +27,7 @@ struct job {
     unsigned round;
     unsigned next_partition; /* in the steps without locks */
     bool needs_locks;
+    bool may_wait;   /* it is not in a transaction or script */
     bool lacks_room; /* and eviction cannot make any */
     bool covered[KEYSPACE_PARTITIONS_MAX];
 };
@@ -37,6 +39,18 @@ void queries_count_memory(struct shard *shard, int64_t *counted, size_t bytes)
     memory_add_buffers(shard, change);
     atomic_fetch_add(&shard_node(shard)->search.query_bytes, change);
     *counted = (int64_t)bytes;
+}
+
+/* Once all queries together hold half of what one may, the large ones take turns: the leader runs to its end.
+ * Otherwise a few dozen clients would evict the whole cache. */
+static bool may_grow(struct shard *shard, struct job *job)
+{
+    const struct search_arena *arena = &job->run->arena;
+    struct job *leader = NULL;
+    if (LIKELY(arena->bytes <= SMALL_BYTES) || !arena->limit || !job->may_wait) return true;
+    queries_count_memory(shard, &job->counted_bytes, arena->bytes);
+    return (size_t)atomic_load(&shard_node(shard)->search.query_bytes) <= arena->limit / 2 ||
+           atomic_compare_exchange_strong(&catalog_of(shard)->leader, &leader, job) || leader == job;
 }
 
 bool queries_is_part(const struct command_context *ctx)
@@ -102,6 +116,7 @@ static bool visit_all(struct shard *shard, struct job *job, struct upkeep_step *
     struct partition *const *partitions = shard_node(shard)->partitions;
     for (unsigned i = 0; i < job->run->visit_count; i++) {
         if (!job->covered[i]) continue;
+        if (!may_grow(shard, job)) return false;
         enum upkeep_result result;
         do result = visit(shard, job, keyspace_open(partitions, keyspace_at(partitions, i)), step);
         while (result == UPKEEP_MORE && step->work > 0);
@@ -121,7 +136,7 @@ static bool visit_some(struct shard *shard, struct job *job, struct upkeep_step 
     struct run *run = job->run;
     for (; job->next_partition < run->visit_count && is_visiting(run); job->next_partition++) {
         struct partition *partition = keyspace_at(shard_node(shard)->partitions, job->next_partition);
-        if (step->work <= 0) return false;
+        if (step->work <= 0 || !may_grow(shard, job)) return false;
         if (!job->covered[job->next_partition]) continue;
         if (!take_try(shard, partition) && !take_insist(shard, partition)) continue;
         const bool is_dropped = run->index->is_dropped;
@@ -146,7 +161,7 @@ static bool step_job(struct shard *shard, struct session_job *base)
     if (job->needs_locks) return true;
     if (is_visiting(run)) {
         job->needs_locks = visit_some(shard, job, &step);
-    } else {
+    } else if (may_grow(shard, job)) {
         run_finish_some(run, &step.work);
         job->needs_locks = run->stage >= RUN_DONE;
     }
@@ -157,6 +172,8 @@ static bool step_job(struct shard *shard, struct session_job *base)
 static void end_job(struct shard *shard, struct session_job *base)
 {
     struct job *job = OWNER_OF(base, struct job, base);
+    _Atomic(struct job *) *leader = &catalog_of(shard)->leader;
+    if (atomic_load(leader) == job) atomic_store(leader, NULL);
     queries_count_memory(shard, &job->counted_bytes, 0);
     index_tools_trim(&search_state(shard)->tools);
     run_destroy(job->run);
@@ -244,6 +261,7 @@ bool queries_prepare(struct command_context *ctx)
     if (!session->job) job = create_job(ctx, &ignored);
     if (!job) return true;
     session->job = &job->base;
+    job->may_wait = true;
     const int64_t work = FIRST_WORK << job->round;
     job->round += job->round < ROUNDS_MAX;
     const bool was_visiting = is_visiting(job->run);
