@@ -129,6 +129,9 @@ QUICK = [
     # search
     busy('search', 15, 'test/blackbox/search/search_test.py --server {server} --shards 2', covers=('src/search/',)),
     waiting('search-cluster', 25, 'test/blackbox/search/search_cluster_test.py --server {server} --shards 2'),
+    waiting('search-files', 8, 'test/blackbox/search/search_files_test.py --server {server} --admin {admin} '
+            '--shards 2', covers=('src/store/rdb/',)),
+    waiting('search-strain', 15, 'test/blackbox/search/search_strain_test.py --server {server} --shards 2'),
     # persistence
     busy('data-directory', 4, 'test/blackbox/persistence/data_directory_test.py --server {server} --shards 2'),
     busy('cancel', 1, 'test/blackbox/persistence/cancel_test.py --server {server} --shards 2'),

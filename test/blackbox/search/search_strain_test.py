@@ -1,0 +1,142 @@
+#!/usr/bin/python3
+"""Search under strain: over slow lines, on nodes that copy or are cut off, and on a full cache with many clients."""
+import os
+import random
+import sys
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
+from cluster import QUICK, Cluster  # noqa: E402
+from harness import Suite, equal, true, wait_for  # noqa: E402
+from peaks import check_peak  # noqa: E402
+from queries import fails  # noqa: E402
+from resp import plain  # noqa: E402
+import sites  # noqa: E402
+
+suite = Suite('search-strain')
+CREATE = 'FT.CREATE i PREFIX 1 k: SCHEMA g TAG n NUMERIC'
+COUNT = 'FT.SEARCH i @g:{a} LIMIT 0 0'
+LINE_BYTES_PER_S, LINE_DELAY_S = 1.25e6, 0.04   # 10 Mbit, and a round trip of 80 ms
+
+
+def fill(c, count, first=0, value_bytes=1000):
+    for start in range(first, first + count, 1000):
+        replies = c.pipeline([('HSET', 'k:%d' % i, 'g', 'a', 'n', i, 'value', random.randbytes(value_bytes))
+                              for i in range(start, min(start + 1000, first + count))])
+        equal(set(replies), {(':', 3)})
+
+
+def counted(count):
+    return '*', ((':', count),)
+
+
+def slow_down(network, site_of):
+    network.delay_between(site_of, LINE_DELAY_S)
+    network.rates = dict.fromkeys(network.delays, LINE_BYTES_PER_S)
+
+
+@suite.test
+def each_site_searches_by_itself(t):
+    each = sites.named('--cluster-site', 'aabb')
+    with Cluster(t, 4, [*QUICK, '--cluster-replication-factor', 1], each=each) as cluster:
+        slow_down(cluster.network, dict(enumerate('aabb', 1)))
+        near, far = cluster.nodes[1].conn(), cluster.nodes[4].conn()
+        near(CREATE)
+        fill(near, 300)
+        equal(near(COUNT), [300])
+        wait_for(lambda: far.call(COUNT), counted(300))
+        sites.split(cluster, (1, 2), (3, 4))
+        far('FT.ALTER i SCHEMA ADD more TAG')
+        fill(far, 20, first=300)
+        equal((near(COUNT), far(COUNT)), ([300], [320]))
+        cluster.heal(settles=False)
+        wait_for(lambda: near.call('FT.SEARCH i -@more:{x} LIMIT 0 0'), counted(320))
+
+
+@suite.test
+def the_home_sends_an_aggregations_result_and_not_its_matches(t):
+    with Cluster(t, 3, [*QUICK, '--topology', 'consistent']) as cluster:
+        node = cluster.settle() % 3 + 1
+        c = cluster.nodes[node].conn()
+        c(CREATE)
+        fill(c, 1000)
+        cluster.settle()
+        slow_down(cluster.network, {other: other == node for other in cluster.nodes})
+        before = cluster.network.bytes_to(node)
+        equal(c('FT.AGGREGATE i * GROUPBY 0 REDUCE COUNT_DISTINCT 1 @n AS c'), [1, [b'c', b'1000']])
+        equal(len(c('FT.AGGREGATE i * LOAD * LIMIT 0 1')), 2)
+        received = cluster.network.bytes_to(node) - before
+        true(received < 200_000, '%d bytes crossed the line' % received)
+        page, cursor = c('FT.AGGREGATE i * LOAD 1 @n withcursor COUNT 600')
+        equal((len(page), len(c('FT.CURSOR', 'READ', 'i', cursor)[0])), (601, 401))
+
+
+@suite.test
+def a_node_that_copies_gives_no_partial_answer(t):
+    for factor in 'all', 1:
+        with Cluster(t, 2, [*QUICK, '--cluster-replication-factor', factor], first=1) as cluster:
+            old = cluster.nodes[1].conn()
+            old(CREATE)
+            fill(old, 1000)
+            slow_down(cluster.network, {1: 'a', 2: 'b'})
+            new, answers = cluster.add(2, awaits_data=False).conn(), []
+
+            def has_copied(cluster=cluster, conns=(old, new), answers=answers):
+                answers.extend(c.call(COUNT) for c in conns)
+                return (answers[-1] == counted(1000) and cluster.info(2)['cluster_partitions_moving'] == '0'
+                        and cluster.nodes[2].info('modules')['search_indexed_documents'] != '0')
+            wait_for(has_copied, True)
+            for answer in set(answers) - {counted(1000)}:
+                true(answer[0] == '-' and answer[1].startswith((b'LOADING', b'TRYAGAIN')), answer)
+
+
+@suite.test
+def a_node_that_is_cut_off_from_a_holder_gives_no_partial_answer(t):
+    with Cluster(t, 2, [*QUICK, '--cluster-replication-factor', 1]) as cluster:
+        c = cluster.nodes[1].conn()
+        c(CREATE)
+        fill(c, 200)
+        sites.split(cluster, [1], [2])
+        wait_for(lambda: cluster.peer(1, 2)['link'], lambda link: link != 'up')
+        for reply in c.pipeline([command.split() for command in (COUNT, 'FT.AGGREGATE i *', 'FT.DROPINDEX i DD')]):
+            true(reply[0] == '-' and reply[1].startswith((b'CLUSTERDOWN', b'TRYAGAIN')), reply)
+        cluster.heal()
+        equal(c(COUNT), [200])
+
+
+def start_full_cache(t):
+    server = t.start(['--maxmemory', '48mb', '--maxmemory-policy', 'allkeys-lru'])
+    c = server.conn()
+    c(CREATE)
+    fill(c, 12000, value_bytes=3500)
+    return server, c
+
+
+@suite.spread_test
+def many_long_queries_do_not_evict_the_cache(t):
+    server, c = start_full_cache(t)
+    size, clients = c('DBSIZE'), [server.conn() for _ in range(60)]
+    for client in clients:
+        client.send(['FT.AGGREGATE i * GROUPBY 1 @g REDUCE MAX 1 @n AS most'.split()])
+    for client in clients[::2]:     # perhaps also the one that the others wait for
+        client.close()
+    for client in clients[1::2]:
+        equal(plain(client.read())[1][:3], [b'g', b'a', b'most'])
+    wait_for(lambda: server.info('modules')['search_used_memory_queries'], '0')
+    true(c('DBSIZE') > size * 0.6, '%d of %d keys are left' % (c('DBSIZE'), size))
+    check_peak(server, 'many aggregations', limit_mb=48)
+
+
+@suite.test
+def abandoned_cursors_do_not_evict_the_cache(t):
+    _, c = start_full_cache(t)
+    size, query = c('DBSIZE'), 'FT.AGGREGATE i * LOAD 1 @n WITHCURSOR COUNT '
+    replies = [c.call(query + '1') for _ in range(20)]
+    fails(replies[-1], 'OOM', 'FT.CURSOR DEL')
+    true(c('DBSIZE') > size * 0.6, '%d of %d keys are left' % (c('DBSIZE'), size))
+    equal(c(query + '20000')[1], 0, 'a result of one page needs no cursor')
+    c('FT.CURSOR', 'DEL', 'i', plain(replies[0])[1])
+    true(c(query + '1')[1], 'there is room again')
+
+
+if __name__ == '__main__':
+    suite.main()
