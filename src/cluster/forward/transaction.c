@@ -12,6 +12,8 @@ static bool runs_anywhere(const struct command *command)
     command_handler *const handlers[] = {cmd_ping, cmd_echo, cmd_select, cmd_unwatch, cmd_wait};
     for (size_t i = 0; i < ARRAY_LEN(handlers); i++)
         if (command->handler == handlers[i]) return true;
+    /* Definitions keep their order with the searches. Only cursors belong to a node. */
+    if (command->categories & COMMAND_CATEGORY_SEARCH) return command->handler != cmd_ft_cursor;
     return command->route == COMMAND_ROUTE_CHANNEL || home_is_about_code(command) ||
            strcmp(command->full_name, "time") == 0;
 }

@@ -71,6 +71,21 @@ def the_home_sends_an_aggregations_result_and_not_its_matches(t):
 
 
 @suite.test
+def a_forwarded_transaction_keeps_definitions_and_searches_in_order(t):
+    def run(*commands):
+        return plain(c.pipeline([command.split() for command in ('MULTI', *commands, 'EXEC')])[-1])
+
+    with Cluster(t, 2, [*QUICK, '--topology', 'consistent']) as cluster:
+        c = cluster.nodes[cluster.settle() % 2 + 1].conn()
+        slow_down(cluster.network, {1: 'a', 2: 'b'})
+        equal(run(CREATE, 'HSET k:1 g a', 'HSET k:2 g a', COUNT), [b'OK', 1, 1, [2]])
+        cursor = c('FT.AGGREGATE i * LOAD 1 @g WITHCURSOR COUNT 1')[1]
+        equal(run('GET other', 'FT.CURSOR READ i %d' % cursor), [None, [[2, [b'g', b'a']], 0]])
+        equal(run('FT.DROPINDEX i', 'FT._LIST', 'FT.CREATE i PREFIX 1 k:1 SCHEMA g TAG', COUNT),
+              [b'OK', [], b'OK', [1]])
+
+
+@suite.test
 def a_node_that_copies_gives_no_partial_answer(t):
     for factor in 'all', 1:
         with Cluster(t, 2, [*QUICK, '--cluster-replication-factor', factor], first=1) as cluster:
