@@ -43,7 +43,7 @@
 
 void memory_account(struct shard *shard, struct partition *partition)
 {
-    take_account(shard, partition);
+    take_count_growth(shard, partition);
 }
 
 void memory_count(struct shard *shard)

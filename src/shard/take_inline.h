@@ -38,12 +38,18 @@ static inline bool take_one(struct shard *shard, struct session *session, struct
 }
 
 /* Adds the partition's growth since it was last counted to the memory budget. */
-static inline void take_account(struct shard *shard, struct partition *partition)
+static inline void take_count_growth(struct shard *shard, struct partition *partition)
 {
-    DCHECK(!shard->unsent); /* subscribers are looked up while the partition is locked: pubsub.h */
     int64_t change = (int64_t)(partition_memory(partition) - partition->counted_bytes);
     if (!MUTANT(change_counts_again)) partition->counted_bytes += (uint64_t)change;
     memory_change(shard, change);
+}
+
+/* The same at the end of an atomic operation. */
+static inline void take_account(struct shard *shard, struct partition *partition)
+{
+    DCHECK(!shard->unsent); /* subscribers are looked up while the partition is locked: pubsub.h */
+    take_count_growth(shard, partition);
 }
 
 /* Ends the atomic operation, just before the partition is unlocked. */

@@ -118,6 +118,15 @@ def a_node_that_is_cut_off_from_a_holder_gives_no_partial_answer(t):
         equal(c(COUNT), [200])
 
 
+@suite.test
+def an_index_can_grow_and_shrink_behind_a_message_of_its_transaction(t):
+    c, subscriber = t.server.conn(), t.server.conn()
+    subscriber('SUBSCRIBE news')
+    commands = 'MULTI', 'PUBLISH news x', CREATE, 'HSET k:1 g a', COUNT, 'FT.DROPINDEX i DD', 'EXEC'
+    equal(plain(c.pipeline([command.split() for command in commands])[-1]), [1, b'OK', 1, [1], b'OK'])
+    equal(plain(subscriber.read()), [b'message', b'news', b'x'])
+
+
 def start_full_cache(t):
     server = t.start(['--maxmemory', '48mb', '--maxmemory-policy', 'allkeys-lru'])
     c = server.conn()
