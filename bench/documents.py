@@ -1,12 +1,13 @@
 #!/usr/bin/env python3
 """What JSON documents and Bloom filters cost, beside strings and sets. It takes about a minute.
 
-    bench/documents.py [--server PATH] [--rounds 5] [memory] [cpu] [instructions] [field]
+    bench/documents.py [--server PATH] [--rounds 5] [memory] [cpu] [instructions] [field] [append]
 
 memory        used_memory for documents of several sizes, keys included, divided by their compact text
 cpu           of the server for JSON.GET and JSON.SET of a whole 1 KB document, and for BF.ADD, in pipelines of 16
 instructions  the same, counted by callgrind
 field         CPU of two members, and bytes on their link, for a write to one field of a 1 MB and of a 10 MB document
+append        CPU for the first and the last thousand of 20,000 JSON.STRAPPENDs of 20 bytes, alone and on two members
 """
 import argparse
 import contextlib
@@ -151,8 +152,30 @@ def field(options: argparse.Namespace) -> None:
         print('one field of 10 MB %.2f %s, of 1 MB %.2f: %.2f times' % (large, unit, small, large / small), flush=True)
 
 
+def append_costs(nodes: list[Server]) -> list[float]:
+    """For each node, the CPU of one append in the first thousand, and in the last."""
+    def thousand() -> list[float]:
+        before = [cpu_us(node) for node in nodes]
+        send(nodes[0].port, lambda i: ['JSON.STRAPPEND', 'doc', '$.text', '"%020d"' % i], range(1000))
+        c('INCR', 'last')
+        c('WAIT', len(nodes) - 1, 0)
+        return [(cpu_us(node) - start) / 1000 for node, start in zip(nodes, before)]
+
+    with nodes[0].conn() as c:
+        c('JSON.SET', 'doc', '$', '{"id":1,"text":""}')
+        costs = [thousand() for _ in range(20)]
+    return [cost for pair in zip(costs[0], costs[-1]) for cost in pair]
+
+
+def append(options: argparse.Namespace) -> None:
+    with Server(options.server, 1) as alone, two_members(options.server) as nodes:
+        costs = medians([append_costs([alone]) + append_costs(nodes) for _ in range(options.rounds)])
+    for name, first, last in zip(('a node alone', 'a member', 'its peer'), costs[::2], costs[1::2]):
+        print('append, %s: first %.2f us, last %.2f: %.2f times' % (name, first, last, last / first), flush=True)
+
+
 def main() -> None:
-    parts = {part.__name__: part for part in (memory, cpu, instructions, field)}
+    parts = {part.__name__: part for part in (memory, cpu, instructions, field, append)}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument('--server', default=WEFT)
     parser.add_argument('--rounds', type=int, default=5)

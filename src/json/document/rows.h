@@ -13,8 +13,9 @@
  *
  * Within a group and role, rows are ordered by place, home and dot. A *place* is an ordinal of 1 to 8 bytes
  * for an item that came with its container, or a list position (crdt/lattice/position.h) for one that a
- * cluster member added later. The root has none, and nor has an array element on a node alone. Dots, stubs,
- * losers and opened scalars exist only on members (merge/tree.h).
+ * cluster member added later. The root has none, and nor has an array element on a node alone. An opened
+ * string keeps its first text, and its group has the appended pieces. Dots, stubs, losers and opened numbers
+ * exist only on members (merge/tree.h).
  *
  * Concurrent creations of one value *share* a group (merge/unite.c). Each has a header of its own behind the
  * group's, and each row names the creation that it is inside, its *home*, by that one's dot.

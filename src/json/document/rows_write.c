@@ -290,15 +290,23 @@ void json_rows_replace(struct json_writer *w, struct json_row row, struct slice 
     if (row.inner) fill_group(w, &row, value, NULL);
 }
 
+/* Extending a row copies it. So a long string is opened, and goes on in pieces of a bounded length. */
 void json_rows_extend_string(struct json_writer *w, uint32_t index, struct slice string)
 {
-    struct json_row row = json_row_at(w->document, index);
-    const struct json_span pieces =
-        row.inner ? json_rows_span(w->document, ROW_SHOWN, row.inner) : (struct json_span){0};
-    if (pieces.end > pieces.first) row = json_row_at(w->document, pieces.end - 1);
-    store_pieces(w, REPLACE, &row,
-                 (const struct slice[3]){{row.text.ptr, row.text.len - 1}, {string.ptr + 1, string.len - 1}});
-    if (pieces.end > pieces.first) json_rows_count_bytes(w, row.group, (int64_t)json_text_string_len(string));
+    struct json_row last = json_row_at(w->document, index);
+    uint64_t group = last.inner;
+    if (group) last = json_row_at(w->document, json_rows_span(w->document, ROW_SHOWN, group).end - 1);
+    if (last.role == ROW_SHOWN && last.text.len + json_text_inside(string).len <= LIMIT(json_text_bytes)) {
+        store_pieces(
+            w, REPLACE, &last,
+            (const struct slice[3]){{last.text.ptr, last.text.len - 1}, {string.ptr + 1, string.len - 1}});
+    } else {
+        group = json_rows_open(w, index);
+        if (w->failed) return;
+        const uint32_t end = json_rows_span(w->document, ROW_SHOWN, group).end;
+        store(w, INSERT, &(struct json_row){.role = ROW_SHOWN, .index = end, .group = group, .text = string});
+    }
+    if (group) json_rows_count_bytes(w, group, (int64_t)json_text_string_len(string));
 }
 
 void json_rows_count_bytes(struct json_writer *w, uint64_t group, int64_t bytes)

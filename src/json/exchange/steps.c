@@ -48,7 +48,7 @@ static void write_value(struct telling *telling, struct tell_place *place, struc
         place->indexes[place->depth++] = 0;
         return;
     }
-    if (node.group && kind == JSON_STRING) { /* a member keeps what was appended in rows */
+    if (node.group && kind == JSON_STRING) { /* what was appended is in rows */
         write_edit(&w, node.text);
         w.edit.verb = JSON_APPEND;
         for (json_iter_begin(&iter, node, 0); json_iter_next(&iter, &appended);)

@@ -210,6 +210,26 @@ def a_large_document_is_edited_in_many_places(t):
 
 
 @suite.test
+def a_string_grows_by_pieces(t):
+    c = t.server.conn()
+    for start in '', 'long' * 2000:
+        for path, wrap in ('$', lambda s: s), ('$.s', lambda s: {'s': s, 'n': 1}), ('$[1]', lambda s: [0, s, {}]):
+            text = start
+            c('JSON.SET', 'k', '$', compact(wrap(text)))
+            for count in [1, 2000, 1] + [20] * 60 + [2000, 2000]:
+                piece = 'a"\n\0' * count
+                text += piece
+                equal(c('JSON.STRAPPEND', 'k', path, compact(piece)), [len(text)])
+            c('COPY', 'k', 'copy', 'REPLACE')
+            c('RESTORE', 'restored', 0, c('DUMP', 'k'), 'REPLACE')
+            equal(c('JSON.MGET', 'k', 'copy', 'restored', '.'), [compact(wrap(text)).encode()] * 3)
+            equal(c('JSON.STRLEN', 'k', path), [len(text)])
+            c('JSON.SET', 'k', path, '"new"')
+            equal(c('JSON.STRAPPEND', 'k', path, '"er"'), [5])
+            equal(c('JSON.GET', 'k').decode(), compact(wrap('newer')))
+
+
+@suite.test
 def writes_are_announced_and_reads_are_not(t):
     server = t.start(['--notify-keyspace-events', 'Kd'])
     c, listener, watcher = server.conn(), server.conn(), server.conn()

@@ -158,7 +158,7 @@ def clients_find_the_types(t):
     def biggest():
         rows = [dict(zip(row[::2], row[1::2])) for row in c('TOP', 'BIGKEYS', 'COUNT', 2)[-1]]
         return {row[b'type']: row[b'elements'] for row in rows}
-    wait_until(lambda: biggest() == {b'ReJSON-RL': 3, b'MBbloom--': 1}, 20, 'TOP counts members and items')
+    wait_until(lambda: biggest() == {b'ReJSON-RL': 4, b'MBbloom--': 1}, 20, 'TOP counts members and items')
 
 
 # ---------------------------------------------------------------- weft's own ways
@@ -168,7 +168,8 @@ class Data:
 
     def __init__(self, c, prefix='', size=3000):
         self.large, self.small, self.filter = (prefix + name for name in ('large', 'small', 'filter'))
-        self.value = {'rows': [{'n': i, 's': 'text ' * 5} for i in range(size)], 'names': {}, 'max': 2 ** 64 - 1}
+        self.value = {'rows': [{'n': i, 's': 'text ' * 5} for i in range(size)], 'names': {}, 'max': 2 ** 64 - 1,
+                      'log': ''}
         self.items = ['first']
         c('JSON.SET', self.large, '$', compact(self.value))
         c('PEXPIREAT', self.large, FAR_MS)
@@ -176,7 +177,9 @@ class Data:
         c('BF.INSERT', self.filter, 'CAPACITY', 100000, 'ITEMS', *self.items)
 
     def edit(self, c):
-        rows, commands = self.value['rows'], []
+        lines = 'a "line"\n' * 250      # two of them fill a row
+        rows, commands = self.value['rows'], [('JSON.STRAPPEND', self.large, '$.log', compact(lines))]
+        self.value['log'] += lines
         for _ in range(10):
             a, b, d = (random.randrange(len(rows)) for _ in range(3))
             name = 'item%d' % len(self.items)

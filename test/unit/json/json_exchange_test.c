@@ -4,6 +4,7 @@
 
 #include <unistd.h>
 
+#include "json/document/rows.h"
 #include "json/exchange/exchange.h"
 #include "json/mutate.h"
 #include "persist/shard/rdb_output.h"
@@ -266,11 +267,26 @@ static void a_sliced_document_is_written_whole(void **state)
     io_world_destroy(world);
 }
 
+/* An append copies one row, so its cost is bounded only if the rows are. */
+static void a_growing_string_stays_in_short_rows(void **state)
+{
+    const struct json_edit append = {.verb = JSON_APPEND, .text = SLICE("\"a\\n\"")};
+    begin(1);
+    struct entry entry = open_document(origin);
+    assert_int_equal(json_mutate(&entry, &(struct json_edit){JSON_SET, .text = SLICE("\"\"")}), VALUE_OK);
+    for (int i = 0; i < 5000; i++) assert_int_equal(json_mutate(&entry, &append), VALUE_OK);
+    assert_int_equal(json_node_string_len(json_node_root(&entry.value)), 2 * 5000);
+    for (uint32_t at = 0; at < list_count(&entry.value); at++)
+        assert_true(json_row_at(&entry.value, at).text.len <= LIMIT(json_text_bytes));
+    assert_true(list_count(&entry.value) <= 2 + 5000 / ((LIMIT(json_text_bytes) - 2) / 3));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(a_snapshot_in_steps_follows_the_edits),
                                        cmocka_unit_test(commands_repeat_the_edits),
-                                       cmocka_unit_test(a_sliced_document_is_written_whole)};
+                                       cmocka_unit_test(a_sliced_document_is_written_whole),
+                                       cmocka_unit_test(a_growing_string_stays_in_short_rows)};
     int failed = 0;
     for (unsigned round = 0; round < (LIMITS_ROUNDS > 1 ? 2 : 1); round++) {
         limits_round(round, 1);
