@@ -379,8 +379,10 @@ static void drop_repeats(struct json_parsed *parsed, struct buffer *scratch)
 }
 
 /* Names what other writers emit but JSON lacks, such as Python's NaN. `at` is the offending byte. */
-static const char *hint(const char *at, const char *end)
+static const char *hint(const char *error, const char *at, const char *end)
 {
+    if ((uint8_t)*at >= 0x80 && skip_plain(at, end) == at && !strstr(error, "UTF-8"))
+        return " (Couldn't parse as UTF-8 string)";
     if (end - at < 3) return "";
     if (!memcmp(at, "NaN", 3) || !memcmp(at, "Inf", 3)) return " (JSON has no NaN or Infinity)";
     return at[0] == '/' && (at[1] == '/' || at[1] == '*') ? " (JSON has no comments)" : "";
@@ -395,9 +397,9 @@ static void describe_error(const struct parser *parser, struct slice input, stru
     }
     const bool is_utf16 =
         input.len >= 2 && (!memcmp(input.ptr, "\xff\xfe", 2) || !memcmp(input.ptr, "\xfe\xff", 2));
-    snprintf(parsed->error, sizeof parsed->error, "%s at line %zu column %zu%s",
-             is_utf16 ? "expected UTF-8, but found UTF-16" : parser->error, line, column,
-             column ? hint(parser->error_at - 1, parser->end) : "");
+    const char *error = is_utf16 ? "expected UTF-8, but found UTF-16" : parser->error;
+    snprintf(parsed->error, sizeof parsed->error, "%s at line %zu column %zu%s", error, line, column,
+             column ? hint(error, parser->error_at - 1, parser->end) : "");
 }
 
 bool json_parse(struct slice input, struct buffer *scratch, struct json_parsed *parsed)

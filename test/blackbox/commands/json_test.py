@@ -133,6 +133,7 @@ def bad_input_changes_nothing(t):
     for name in 'SET MSET MERGE NUMINCRBY STRAPPEND ARRAPPEND ARRINDEX'.split():
         for bad in '', '{"a":}', '[1]]', '01', '1e999', '"\\ud800"', b'"\xff"':
             refuses(c, ['JSON.' + name, 'k', '$.*', bad], 'line 1')
+        refuses(c, ['JSON.' + name, 'k', '$.*', b'\x80\x04pickled'], "column 1 (Couldn't parse as UTF-8 string)")
 
 
 @suite.test
