@@ -112,13 +112,14 @@ static void note(const struct entry *entry, enum derived_change change)
     if (needs_mark) mark(self, key);
 }
 
-/* False: it is discarded. */
-static bool put(struct upkeep *self, struct index_part *part, struct slice key, struct upkeep_step *step)
+/* Without memory, it discards the part. */
+static void put(struct upkeep *self, struct index_part *part, struct slice key, struct upkeep_step *step)
 {
     const int64_t work = part_put(part, key, ++self->version, step->tools);
-    if (work < 0) discard(self, part);
-    step->work -= work;
-    return work >= 0;
+    if (work < 0)
+        discard(self, part);
+    else
+        step->work -= work;
 }
 
 static void index_marked(struct upkeep *self, struct upkeep_step *step)

@@ -2,7 +2,6 @@
 #include "search/run/run.h"
 
 #include <math.h>
-#include <stdlib.h>
 
 #define VISIT_WORK 3
 #define OFFER_WORK 3
@@ -18,7 +17,7 @@ void run_begin(struct run *run, struct partition *const *partitions, struct inde
                  (run->request.verb == VERB_INFO || matcher_init(matcher, &run->request, run->index,
                                                                  partitions[0]->env, tools, needs_more_text));
     if (works && matcher->scored_count) {
-        run->scores = malloc(SEGMENT_DOCS * sizeof *run->scores);
+        run->scores = search_alloc(&run->arena, SEGMENT_DOCS, sizeof *run->scores);
         works = run->scores != NULL;
     }
     run->stage = matcher->scored_count ? RUN_STATISTICS : RUN_COLLECT;

@@ -80,6 +80,7 @@ static uint64_t visit_all(struct loader *loader, pair_visit *visit, void *contex
     uint64_t count = 0;
     if (loader->matcher->request->schema->is_json) {
         struct buffer *scratch = loader->matcher->step->tools->scratch;
+        buffer_clear(scratch); /* an earlier failure is not this query's */
         const struct slice text = json_node_text(json_node_root(&document->entry.value), scratch);
         loader->matcher->has_failed |= scratch->failed;
         visit(context, SLICE("$"), text);

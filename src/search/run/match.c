@@ -1,8 +1,6 @@
 /* See match.h. The parser limits the depth of the recursions. */
 #include "search/run/match.h"
 
-#include <stdlib.h>
-
 #include "types/geohash.h"
 
 #define RECORD_WORK 2
@@ -78,7 +76,7 @@ bool matcher_init(struct matcher *matcher, const struct search_request *request,
     *needs_more_text = planner.needs_more_text;
     if (!works) return false;
     matcher->stack = search_alloc(matcher->arena, 2 * (size_t)planner.depth, sizeof *matcher->stack);
-    matcher->list = malloc(SEGMENT_DOCS * sizeof *matcher->list);
+    matcher->list = search_alloc(matcher->arena, SEGMENT_DOCS, sizeof *matcher->list);
     return matcher->stack && matcher->list;
 }
 
@@ -86,8 +84,6 @@ void matcher_free(struct matcher *matcher)
 {
     buffer_free(&matcher->ids);
     buffer_free(&matcher->places);
-    free(matcher->list);
-    matcher->list = NULL;
 }
 
 void matcher_enter(struct matcher *matcher, struct partition *partition, const struct segment *segment,

@@ -41,7 +41,16 @@ static void end_result(struct reply *reply)
     if (reply->resp == 3) reply_empty_array(reply);
 }
 
-static void reply_sort_key(const struct run *run, const struct hit *hit, struct reply *reply)
+static void reply_string_key(struct run *run, struct slice string, struct reply *reply)
+{
+    buffer_clear(&run->values);
+    BUFFER_APPEND_LITERAL(&run->values, "$");
+    buffer_append(&run->values, string.ptr, string.len);
+    run->matcher.has_failed |= run->values.failed;
+    if (!run->values.failed) reply_bulk(reply, run->values.begin, buffer_len(&run->values));
+}
+
+static void reply_sort_key(struct run *run, const struct hit *hit, struct reply *reply)
 {
     struct slice rest = hit->values;
     struct search_value value = {0};
@@ -52,7 +61,7 @@ static void reply_sort_key(const struct run *run, const struct hit *hit, struct 
     else if (value.kind == SEARCH_NUMBER)
         reply_bulkf(reply, "#%.*s", (int)search_format_number(value.number, text), text);
     else
-        reply_bulkf(reply, "$%.*s", (int)value.string.len, value.string.ptr);
+        reply_string_key(run, value.string, reply);
 }
 
 bool reply_search(struct run *run, struct partition *const *partitions, struct upkeep_step *step,

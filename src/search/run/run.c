@@ -71,7 +71,6 @@ void run_destroy(struct run *run)
     hits_free(&run->hits);
     matcher_free(&run->matcher);
     buffer_free(&run->values);
-    free(run->scores);
     search_arena_free(&run->arena);
     definition_release(run->index);
     free(run);
@@ -116,6 +115,9 @@ static void feed_some(struct run *run, int64_t *work)
 {
     for (; run->fed < run->hits.count; run->fed++, *work -= FEED_WORK)
         if (*work <= 0 || (!feed(run, run->hits.items[run->fed]) && !run_give_up(run))) return;
+    /* These are not counted, and a cursor may keep the run for long. */
+    buffer_free(&run->values);
+    matcher_free(&run->matcher);
     run->stage = RUN_PIPELINE;
 }
 

@@ -62,6 +62,14 @@ def replies_have_both_forms(t):
 
 
 @suite.test
+def a_sort_key_may_have_any_bytes(t):
+    c = t.server.conn()
+    c(TAGS)
+    c('HSET', 'k:1', 'g', b'a\0b')
+    equal(c('FT.SEARCH i * WITHSORTKEYS SORTBY g NOCONTENT'), [1, b'k:1', b'$a\0b'])
+
+
+@suite.test
 def text_is_ranked_and_found_by_its_forms(t):
     c = t.server.conn()
     c('FT.CREATE i SCHEMA title TEXT WEIGHT 5 body TEXT')
