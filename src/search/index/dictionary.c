@@ -48,7 +48,7 @@ static void link_term(const struct dictionary *self, uint32_t id)
     for (int by_stem = 0; by_stem <= (term->stem_hash != 0); by_stem++) {
         struct chain_head *head = dictionary_head(self, hash_of(term, by_stem), by_stem);
         *next_of(term, by_stem) = head->first;
-        head->summary = (head->first ? head->summary : 0) | chain_summary_bit(hash_of(term, by_stem));
+        head->summary = (head->first ? head->summary : 0) | chain_summary_bits(hash_of(term, by_stem));
         head->first = id;
     }
 }

@@ -20,8 +20,8 @@ union term_slot {
 
 struct chain_head {
     uint32_t first; /* ID */
-    /* A bit for each hash that is or was in the chain. Most segments lack the term of a query, and can then
-     * say so without reading any. */
+    /* Two bits for each hash that is or was in the chain. Most segments lack the term of a query, and can
+     * then say so without reading any. */
     uint32_t summary;
 };
 
@@ -50,16 +50,21 @@ static inline struct chain_head *dictionary_head(const struct dictionary *dictio
     return &dictionary->chains[(by_stem ? dictionary->capacity : 0) + (hash & (dictionary->capacity - 1))];
 }
 
-static inline uint32_t chain_summary_bit(uint32_t hash)
+static inline uint32_t chain_summary_bits(uint32_t hash)
 {
-    return UINT32_C(1) << (hash >> 27);
+    return UINT32_C(1) << (hash >> 27) | UINT32_C(1) << (hash >> 22) % 32;
+}
+
+static inline bool chain_may_have(const struct chain_head *head, uint32_t hash)
+{
+    return !(chain_summary_bits(hash) & ~head->summary);
 }
 
 /* The first ID of the chain that may have this hash, among the terms of all fields. 0 ends a chain. */
 static inline uint32_t dictionary_chain(const struct dictionary *dictionary, uint32_t hash, bool by_stem)
 {
     const struct chain_head *head = dictionary->capacity ? dictionary_head(dictionary, hash, by_stem) : NULL;
-    return head && head->summary & chain_summary_bit(hash) ? head->first : 0;
+    return head && chain_may_have(head, hash) ? head->first : 0;
 }
 
 uint32_t term_hash(const struct store_env *env, struct slice text);

@@ -44,6 +44,7 @@ static void flag(struct upkeep *self)
 static void discard(struct upkeep *self, struct index_part *part)
 {
     part->index = NULL;
+    self->version++;
     flag(self);
 }
 
@@ -143,6 +144,12 @@ struct index_part *upkeep_find(const struct partition *partition, const struct d
     EACH_PART(part, self)
         if (part->index == index) return part;
     return NULL;
+}
+
+uint64_t upkeep_version(const struct partition *partition)
+{
+    const struct upkeep *self = upkeep_of(partition);
+    return buffer_len(&self->marks) ? 0 : self->version;
 }
 
 static struct index_part *add_part(struct upkeep *self, const struct definition *index)

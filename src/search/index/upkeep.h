@@ -45,7 +45,9 @@ bool upkeep_tidy(struct partition *partition, struct upkeep_step *step);
 void upkeep_discard(struct partition *partition, const struct definition *index);
 
 struct index_part *upkeep_find(const struct partition *partition,
-                               const struct definition *index);        /* or NULL */
+                               const struct definition *index); /* or NULL */
+/* While it stays the same, no built part gains a term. 0: that is unknown, since keys are marked. */
+uint64_t upkeep_version(const struct partition *partition);
 struct upkeep_counts upkeep_take_changes(struct partition *partition); /* since the last call */
 
 #endif

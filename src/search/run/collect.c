@@ -22,6 +22,7 @@ void run_begin(struct run *run, struct partition *const *partitions, struct inde
     }
     run->stage = matcher->scored_count ? RUN_STATISTICS : RUN_COLLECT;
     if (!works) run_give_up(run);
+    if (run->stage == RUN_COLLECT && run->request.verb != VERB_INFO) run_prune(run, partitions);
 }
 
 /* ---- one segment ---- */
@@ -159,6 +160,7 @@ enum upkeep_result run_visit(struct run *run, struct partition *partition, struc
     struct visit *visit = &run->visits[partition->index];
     struct index_part *part;
     if (run->stage == RUN_STATISTICS && visit->seen) return UPKEEP_DONE;
+    if (visit->pruned && visit->pruned == upkeep_version(partition)) return UPKEEP_DONE;
     const enum upkeep_result result = upkeep_update(partition, run->index, step, &part);
     if (result == UPKEEP_NO_MEMORY) run_give_up(run);
     if (result != UPKEEP_DONE || run->request.verb == VERB_INFO) return result;

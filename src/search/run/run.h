@@ -38,6 +38,7 @@ struct visit {
     uint32_t next_segment, set_count;
     struct docs **sets; /* by segment: the documents that match, if they have to be counted; some are NULL */
     uint64_t matches;
+    uint64_t pruned; /* the upkeep_version() at which nothing could match; 0: none is known */
 };
 
 struct run_totals {
@@ -88,6 +89,11 @@ void run_settle(struct run *run, struct partition *const *partitions, const bool
 /* Makes the matcher's segment that of a hit. The partitions have been held since run_settle(). */
 void run_enter(struct run *run, struct partition *const *partitions, const struct hit *hit,
                struct upkeep_step *step);
+
+/* ---- prune.c ---- */
+
+/* Sets `pruned` in the visits of partitions that lack a term which every match has. All are held. */
+void run_prune(struct run *run, struct partition *const *partitions);
 
 /* ---- run.c ---- */
 
