@@ -20,6 +20,7 @@
  * backend.
  */
 #include "io/uring/uring.h"
+#include "io/os/file_thread.h"
 
 #include <poll.h>
 #include <stdlib.h>
@@ -139,6 +140,7 @@ static int uring_turn(struct io *io, int64_t deadline_us, struct io_completion *
     u->woken = false;
     prepare(u);
     int n = uring_put_done(u, &u->done, out, 0, max);
+    if (UNLIKELY(u->helper != NULL)) n = uring_put_jobs(u, out, n, max);
     for (;;) {
         bool idle = n == 0 && list_empty(&u->done) && uring_ready(u) == 0;
         int64_t until_us = sleep_until_us(u, deadline_us);
@@ -154,6 +156,7 @@ static int uring_turn(struct io *io, int64_t deadline_us, struct io_completion *
         u->now_us = 0;
         prepare(u);
     }
+    if (UNLIKELY(u->helper != NULL)) n = uring_put_jobs(u, out, n, max);
     n = uring_put_done(u, &u->done_lazy, out, n, max);
     u->now_us = 0;
     return n;
@@ -188,6 +191,7 @@ static void uring_destroy(struct io *io)
 {
     struct uring_io *u = uring_of(io);
     CHECK(u->files_in_flight == 0); /* the kernel may still write into the caller's buffers */
+    if (u->helper != NULL) file_thread_stop(u->helper);
     uring_listeners_destroy(u);
     while (!list_empty(&u->conns)) uring_conn_discard(LIST_OWNER(u->conns.next, struct uring_conn, link));
     uring_close(u);
@@ -238,6 +242,7 @@ static const struct io_ops uring_ops = {
     .file_rename = uring_file_rename,
     .file_unlink = uring_file_unlink,
     .dir_sync = uring_dir_sync,
+    .file_job = uring_file_job,
     .file_load = posix_file_load,
     .file_load_range = posix_file_load_range,
     .file_store_atomic = posix_file_store_atomic,

@@ -70,6 +70,8 @@ struct uring_io {
     struct list resting;   /* conns that begin their next receive in the next io_wait() */
     struct list asking;    /* conns whose host name is being looked up */
     int64_t files_in_flight;
+    struct file_thread *helper;     /* runs the file jobs; NULL before the first one */
+    struct file_request *jobs_done; /* that have not been put out yet */
     /* Receive buffers: `live` of them are in circulation, each either with the kernel or in `used`.
      * They are the first `wanted`, and any behind these that the kernel has not given back yet. */
     struct io_uring_buf_ring *buffer_ring;
@@ -193,6 +195,8 @@ uint16_t uring_listener_port(const struct io_listener *listener);
 /* uring_file.c */
 struct uring_file_op;
 int uring_on_file(struct uring_io *u, struct uring_file_op *op, int result, struct io_completion *out, int n);
+void uring_file_job(struct io *io, struct io_file_job *job, void *user);
+int uring_put_jobs(struct uring_io *u, struct io_completion *out, int n, int max); /* those that are done */
 struct io_file *uring_file_open(struct io *io, const char *path, int flags, void *user);
 void uring_file_read(struct io_file *file, void *buf, size_t len, uint64_t offset, void *user);
 void uring_file_write(struct io_file *file, const struct io_slice *slices, int count, uint64_t offset,

@@ -1,6 +1,7 @@
 /* Asynchronous files of the io_uring backend. Reads and writes that come back short are submitted again for
  * the rest. A directory is synced in three steps (open, sync, close), which a rename goes on with. */
 #include "io/uring/uring.h"
+#include "io/os/file_thread.h"
 
 #include <fcntl.h>
 #include <stdlib.h>
@@ -227,4 +228,38 @@ void uring_file_unlink(struct io *io, const char *path, void *user)
 void uring_dir_sync(struct io *io, const char *path, void *user)
 {
     submit(uring_of(io), op_create(io, STEP_DIR_OPEN, path, NULL, user));
+}
+
+/* ---- jobs, which the ring cannot run ---- */
+
+void uring_file_job(struct io *io, struct io_file_job *job, void *user)
+{
+    struct uring_io *u = uring_of(io);
+    int error = 0;
+    if (u->helper == NULL) u->helper = file_thread_start(io, &error);
+    if (u->helper == NULL) {
+        struct uring_file_op *op = op_create(io, STEP_DONE, NULL, NULL, user);
+        op->result = error;
+        submit(u, op);
+        return;
+    }
+    struct file_request *r = file_request_create(FILE_JOB, NULL, NULL, user);
+    r->io = io;
+    r->job = job;
+    u->files_in_flight++;
+    file_thread_submit(u->helper, r);
+}
+
+int uring_put_jobs(struct uring_io *u, struct io_completion *out, int n, int max)
+{
+    while (n < max) {
+        if (u->jobs_done == NULL) u->jobs_done = file_thread_take(u->helper);
+        struct file_request *r = u->jobs_done;
+        if (r == NULL) break;
+        u->jobs_done = r->next;
+        out[n++] = (struct io_completion){.user = r->user, .op = IO_FILE, .result = r->result};
+        file_request_free(r);
+        u->files_in_flight--;
+    }
+    return n;
 }
