@@ -53,6 +53,10 @@ struct scatter {
     struct reply conclusion;
     int64_t gathered_us; /* monotonic: only the conclusion is missing since then; 0: more is */
     bool is_handed_in;   /* to the telemetry actor */
+    /* Shard 0's part waits for the disk (disk_wait.h). */
+    scatter_run *resume; /* what it runs next in place of `run`; or NULL */
+    struct disk_job *job;
+    _Atomic bool has_led; /* the other shards may be asked meanwhile */
     struct scatter_part parts[];
 };
 
@@ -99,6 +103,8 @@ struct shard {
     struct heap_node *wait_deadlines;  /* of waiters: session/waiter.h */
     struct scatter *scatters;          /* of this shard's sessions, not answered yet */
     struct scatter *answering;         /* to which its own answer goes on */
+    struct scatter *disk_waiters;      /* ... and for which it waits for the disk, the newest first */
+    struct disk_job *disk_job;         /* the one that has begun; or NULL */
     uint64_t mailed;                   /* shards that have got messages in this turn, one bit each */
     uint64_t posted;                   /* ... that have got letters, and are not woken yet */
     struct letter *letters;            /* out of the inbox, and put off: the oldest first */

@@ -1,6 +1,7 @@
 /* Scatter: one question to every shard, the answers gathered in shard order. The struct travels by pointer:
- * each shard writes its own part only; who writes the last one knocks at the asker. An answer never waits
- * for anything, so a unit may hold partitions while it asks; a long one is made in slices, one in a turn.
+ * each shard writes its own part only; who writes the last one knocks at the asker. An answer waits for nothing
+ * but the disk (disk_wait.h), so a unit may hold partitions while it asks; a long one is made in slices, one
+ * in a turn.
  *
  * Where it is much work to make the reply of the parts, the asker hands them in to the telemetry actor, which
  * *concludes*. Whoever takes the pointer out of the door again does that: so nobody depends on the actor. */
@@ -69,7 +70,7 @@ bool scatter_ask_leader_first(struct command_context *ctx, scatter_run *run, voi
 
 static bool waits_for_leader(const struct scatter *scatter)
 {
-    return scatter->is_led && scatter->asked == 1 &&
+    return scatter->is_led && scatter->asked == 1 && !atomic_load(&scatter->has_led) &&
            atomic_load_explicit(&scatter->left, memory_order_acquire) == scatter->count &&
            !MUTANT(users_change_at_once);
 }
@@ -77,7 +78,7 @@ static bool waits_for_leader(const struct scatter *scatter)
 /* ---- answering ---- */
 
 /* One slice of it. */
-static void answer_on(struct shard *shard, struct scatter *scatter)
+static void answer_on(struct shard *shard, struct scatter *scatter, scatter_run *run)
 {
     struct scatter_part *part = &scatter->parts[shard->index];
     struct session_unit asker_unit = {0}; /* it may be an EXEC on this shard that asks */
@@ -86,7 +87,7 @@ static void answer_on(struct shard *shard, struct scatter *scatter)
     sinks_suspend(shard, &asker_unit);
     do {
         part->goes_on = false;
-        scatter->run(shard, scatter->argument, part);
+        run(shard, scatter->argument, part);
         part->step++;
         if (is_one_step) break;
         if (part->goes_on && !until_us) until_us = io_monotonic_us(shard->io) + SLICE_US;
@@ -95,6 +96,11 @@ static void answer_on(struct shard *shard, struct scatter *scatter)
     if (part->goes_on) {
         part->next = shard->answering;
         shard->answering = scatter;
+        return;
+    }
+    if (shard->index == 0 && scatter->resume) {
+        part->next = shard->disk_waiters;
+        shard->disk_waiters = scatter;
         return;
     }
     uint16_t asker = scatter->asker; /* with the last answer the struct is the asker's */
@@ -108,7 +114,24 @@ static void answer_on(struct shard *shard, struct scatter *scatter)
 void scatter_answer(struct shard *shard, struct scatter *scatter)
 {
     scatter->parts[shard->index].at = shard->sessions;
-    answer_on(shard, scatter);
+    answer_on(shard, scatter, scatter->run);
+}
+
+static void resume_disk_waiters(struct shard *shard)
+{
+    struct scatter *oldest = NULL;
+    while (shard->disk_waiters) {
+        struct scatter *scatter = shard->disk_waiters;
+        shard->disk_waiters = scatter->parts[0].next;
+        scatter->parts[0].next = oldest;
+        oldest = scatter;
+    }
+    for (struct scatter *scatter = oldest, *next; scatter; scatter = next) {
+        scatter_run *resume = scatter->resume;
+        next = scatter->parts[0].next;
+        scatter->resume = NULL;
+        answer_on(shard, scatter, resume);
+    }
 }
 
 /* Takes out the one that has waited longest. */
@@ -258,7 +281,11 @@ static void answered(struct shard *shard, struct session *session)
 
 void scatter_step(struct shard *shard)
 {
-    if (shard->answering) answer_on(shard, next_to_answer(shard));
+    if (shard->disk_waiters) resume_disk_waiters(shard);
+    if (shard->answering) {
+        struct scatter *scatter = next_to_answer(shard);
+        answer_on(shard, scatter, scatter->run);
+    }
     struct scatter *all = shard->scatters;
     shard->scatters = NULL;
     for (struct scatter *scatter = all, *next; scatter; scatter = next) {

@@ -1,5 +1,6 @@
 /* The shard actor's life and its turn. */
 #include "shard/clients/console.h"
+#include "shard/disk_wait.h"
 #include "shard/hooks.h"
 #include "shard/pubsub/pubsub.h"
 #include "shard/take.h"
@@ -93,7 +94,8 @@ struct shard *shard_create(struct node *node, uint16_t index, struct io *io, con
 void shard_destroy(struct shard *shard)
 {
     if (!shard) return;
-    CHECK(!shard->sessions && !shard->scatters && !shard->answering && !shard->letters);
+    CHECK(!shard->sessions && !shard->scatters && !shard->answering && !shard->disk_waiters &&
+          !shard->letters);
     DCHECK(!shard->dirty_sinks);
     HOOKS_CALL_ALL(shard->node, stop, shard);
     eval_free(shard);
@@ -330,6 +332,7 @@ static int64_t deadline(const struct shard *shard, int64_t max_wait_us)
         return now;
     int64_t at = sooner(sooner(shard->next_cron_us, shard->census_at_us), next_expiry_us(shard));
     if (shard->pause_until_us) at = sooner(at, shard->pause_until_us);
+    if (UNLIKELY(shard->disk_waiters != NULL)) at = sooner(at, now + DISK_WAIT_POLL_US);
     for (unsigned left = shard->hooked.due_us; left; left &= left - 1)
         at = sooner(at, hooks_first(shard, left)->due_us(shard));
     if (at == SERVICE_AT_ONCE) return now;
@@ -408,7 +411,7 @@ bool shard_get_up(struct shard *shard, int64_t until_us)
     if (UNLIKELY(mail_has_letters(shard))) pubsub_take_in(shard);
     if (!shard->alone) mail_receive(shard);
     HOOKS_CALL(shard, before_commands, shard);
-    if (shard->scatters || shard->answering) scatter_step(shard);
+    if (shard->scatters || shard->answering || shard->disk_waiters) scatter_step(shard);
     if (UNLIKELY(shard->reshard_waiters != NULL) && !atomic_load(&shard->node->resharding))
         shard_wake_list(shard, &shard->reshard_waiters);
     if (UNLIKELY(shard->wait_deadlines != NULL)) wait_step(shard);
