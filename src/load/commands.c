@@ -3,6 +3,7 @@
 
 #include "base/number.h"
 #include "load/primary/primary.h"
+#include "shard/disk_wait.h"
 
 #define ARGS_MAX      12
 #define PIECE_MAX     (16U << 20)
@@ -30,6 +31,10 @@ static void run(struct shard *shard, void *argument, struct scatter_part *part)
     if (shard_index(shard) != 0) return;
     struct loader *loader = loader_of(shard);
     const char *why = loader ? call->handler(loader, call, &part->bytes) : "out of memory";
+    if (why == loader_upload_waits) {
+        disk_wait(part, run);
+        return;
+    }
     part->numbers[0] = why != NULL;
     if (why)
         reply_raw(&part->bytes, why, strlen(why) + 1);

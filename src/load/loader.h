@@ -177,6 +177,7 @@ void loader_file_close(struct loader *loader);
 /* ---- upload.c ---- */
 
 const char *loader_stage_upload(struct loader *loader, uint64_t bytes);
+extern const char loader_upload_waits[]; /* from loader_upload(), and no error: call it again later */
 const char *loader_upload(struct loader *loader, uint64_t id, uint64_t offset, struct slice bytes);
 
 /* ---- archive_source.c ---- */

@@ -4,7 +4,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#define DISK_POLL_US 200
+const char loader_upload_waits[] = "the disk is behind";
 
 static enum loader_pace stage(struct loader *loader)
 {
@@ -42,8 +42,7 @@ const char *loader_upload(struct loader *loader, uint64_t id, uint64_t offset, s
     if (offset != file->bytes) return loader_format(loader, "the next offset is %" PRIu64, file->bytes);
     if (bytes.len > file->total_bytes - offset)
         return "the data exceeds the size that LOAD STAGE has announced";
-    /* The command cannot wait by itself, and its client sends the next piece only after the reply. */
-    while (loader_file_write_behind(loader)) io_stall(shard_io(loader->shard), DISK_POLL_US);
+    if (loader_file_write_behind(loader)) return loader_upload_waits;
     if (!loader_file_append(loader, bytes)) {
         CHECK(loader_take(loader, LOADER_ON_FAILURE));
         return loader->error;
