@@ -10,6 +10,7 @@
 #include "cluster/settings/settings.h"
 #include "config/config_text.h"
 #include "shard/control.h"
+#include "shard/disk_wait.h"
 #include "shard/rows.h"
 
 /* ---- questions ---- */
@@ -197,11 +198,12 @@ struct order {
     struct slice argv[];
 };
 
-static void share(struct shard *shard, const struct order *order, const struct acl *before)
+static void share(struct shard *shard, const struct order *order, const struct acl *before,
+                  struct scatter_part *part)
 {
     const int end = slice_is_word(order->argv[1], "SETUSER") ? 3 : order->argc;
     for (int i = 2; i < end; i++) settings_note_user(shard, before, order->argv[i]);
-    settings_commit(shard);
+    if (settings_commit(shard)) settings_await_write(shard, part);
 }
 
 static void users_change(struct shard *shard, void *argument, struct scatter_part *part)
@@ -213,7 +215,7 @@ static void users_change(struct shard *shard, void *argument, struct scatter_par
     }
     struct acl *before = acl_retain(shard_node(shard)->acl);
     part->numbers[PART_DONE] = order->run(shard, order, part);
-    if (part->numbers[PART_DONE]) share(shard, order, before);
+    if (part->numbers[PART_DONE]) share(shard, order, before, part);
     acl_release(before);
 }
 
@@ -330,69 +332,134 @@ void cmd_acl_deluser(struct command_context *ctx)
     "ACL SETUSER command and then issue a CONFIG REWRITE (assuming you have a Redis configuration file "     \
     "set) in order to store users in the Redis configuration."
 
-static void use_file(struct command_context *ctx,
-                     bool (*run)(struct shard *shard, const struct order *order, struct scatter_part *part))
+/* ACL LOAD or SAVE. A helper thread reads or writes the file (shard/disk_wait.h). */
+struct file_use {
+    struct disk_job job;
+    struct config config;
+    struct acl *users; /* SAVE: a reference, and the sum of their text */
+    uint64_t text_sum;
+    char *text; /* LOAD: what the file has, or else why it cannot be read */
+    size_t len;
+    struct buffer why;
+};
+
+static void begin_file_use(struct shard *shard, void *argument, struct scatter_part *part)
+{
+    if (shard_index(shard) == 0)
+        disk_wait_for_job(shard, part, &((struct file_use *)argument)->job);
+    else
+        users_refresh(shard);
+}
+
+static void use_file(struct command_context *ctx, struct disk_job job)
 {
     uint16_t count;
     const struct scatter_part *parts = scatter_parts(ctx, &count);
-    if (!ctx->config->aclfile.len)
+    if (!ctx->config->aclfile.len) {
         reply_error(ctx->reply, NO_FILE);
-    else if (!parts)
-        ask(ctx, run);
-    else if (is_done(ctx, parts))
+    } else if (!parts) {
+        struct file_use *use = scatter_argument(ctx, sizeof *use);
+        if (!use) return;
+        use->job = job;
+        if (scatter_ask_leader_first(ctx, begin_file_use, use)) scatter_set_changes_users(ctx);
+    } else if (is_done(ctx, parts)) {
         reply_ok(ctx->reply);
+    }
 }
 
-static bool load(struct shard *shard, const struct order *order, struct scatter_part *part)
+static void prepare_load(struct shard *shard, struct disk_job *job)
 {
-    struct buffer why;
-    buffer_init(&why);
+    struct file_use *use = OWNER_OF(job, struct file_use, job);
+    config_copy(&use->config, shard_config(shard));
+    buffer_init(&use->why);
+}
+
+static int run_load(struct io *io, struct io_file_job *job)
+{
+    struct file_use *use = OWNER_OF(job, struct file_use, job.file);
+    use->text = users_load_file(io, &use->config, &use->len, &use->why);
+    return 0;
+}
+
+static bool load_text(struct shard *shard, struct slice text, struct buffer *why)
+{
     struct acl *as_at_start = NULL;
     struct config files;
     settings_copy_configured(shard, &files);
-    struct acl *loaded = users_read_file(shard, settings_has_user(shard, SLICE("default")),
-                                         settings_are_shared(shard) ? &files : NULL, &as_at_start, &why);
+    struct acl *loaded = users_read_file(shard, text, settings_has_user(shard, SLICE("default")),
+                                         settings_are_shared(shard) ? &files : NULL, &as_at_start, why);
     config_free(&files);
     if (loaded) settings_load_users(shard, loaded, as_at_start);
-    tell(part, &why);
     return loaded != NULL;
+}
+
+static void finish_load(struct shard *shard, struct disk_job *job, struct scatter_part *part)
+{
+    struct file_use *use = OWNER_OF(job, struct file_use, job);
+    part->numbers[PART_DONE] = use->text && load_text(shard, (struct slice){use->text, use->len}, &use->why);
+    tell(part, &use->why);
+    free(use->text);
+    config_free(&use->config);
+    if (part->numbers[PART_DONE] && settings_commit(shard)) settings_await_write(shard, part);
 }
 
 void cmd_acl_load(struct command_context *ctx)
 {
-    use_file(ctx, load);
+    use_file(ctx, (struct disk_job){.prepare = prepare_load, .file.run = run_load, .finish = finish_load});
 }
 
-int shard_save_users(struct shard *shard)
+int users_save_file(struct io *io, const struct config *config, const struct acl *users, uint64_t *text_sum)
 {
     struct buffer text;
     buffer_init(&text);
-    users_write(shard_acl(shard), &text);
-    int error = text.failed ? -ENOMEM
-                            : io_file_store_atomic(shard_io(shard), shard_config(shard)->aclfile.ptr,
-                                                   text.begin, buffer_len(&text));
-    if (!error)
-        settings_note_saved_users(shard, users_sum_text((struct slice){text.begin, buffer_len(&text)}));
+    users_write(users, &text);
+    const int error =
+        text.failed ? -ENOMEM : io_file_store_atomic(io, config->aclfile.ptr, text.begin, buffer_len(&text));
+    if (!error) *text_sum = users_sum_text((struct slice){text.begin, buffer_len(&text)});
     buffer_free(&text);
     return error;
 }
 
-static bool save(struct shard *shard, const struct order *order, struct scatter_part *part)
+static void prepare_save(struct shard *shard, struct disk_job *job)
 {
-    const int error = shard_save_users(shard);
-    if (error == 0) return true;
+    struct file_use *use = OWNER_OF(job, struct file_use, job);
+    config_copy(&use->config, shard_config(shard));
+    use->users = acl_retain(shard_acl(shard));
+}
+
+static int run_save(struct io *io, struct io_file_job *job)
+{
+    struct file_use *use = OWNER_OF(job, struct file_use, job.file);
+    return users_save_file(io, &use->config, use->users, &use->text_sum);
+}
+
+static void refuse_save(struct shard *shard, int error, struct scatter_part *part)
+{
+    const struct node_host *host = &shard_node(shard)->host;
     char line[256];
     snprintf(line, sizeof line, "Cannot save the users to the ACL file: %s", strerror(-error));
-    if (shard_node(shard)->host.log)
-        shard_node(shard)->host.log(shard_node(shard)->host.context, CONFIG_LOG_WARNING, line);
+    if (host->log) host->log(host->context, CONFIG_LOG_WARNING, line);
     REPLY_RAW_LITERAL(&part->bytes, "ERR There was an error trying to save the ACLs. Please check the server "
                                     "logs for more information");
-    return false;
+}
+
+static void finish_save(struct shard *shard, struct disk_job *job, struct scatter_part *part)
+{
+    struct file_use *use = OWNER_OF(job, struct file_use, job);
+    part->numbers[PART_DONE] = !job->result;
+    if (job->result)
+        refuse_save(shard, job->result, part);
+    else
+        settings_note_saved_users(shard, use->users, use->text_sum);
+    acl_release(use->users);
+    config_free(&use->config);
+    if (!job->result && (settings_commit_files(shard) || settings_commit(shard)))
+        settings_await_write(shard, part);
 }
 
 void cmd_acl_save(struct command_context *ctx)
 {
-    use_file(ctx, save);
+    use_file(ctx, (struct disk_job){.prepare = prepare_save, .file.run = run_save, .finish = finish_save});
 }
 
 /* ---- the log ---- */

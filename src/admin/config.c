@@ -1,4 +1,4 @@
-/* CONFIG GET, SET, RESET and REWRITE.
+/* CONFIG GET, SET and RESET.
  *
  * Every shard has its own copy of the configuration. CONFIG SET is judged on the session's shard, on a copy;
  * then what can fail in the outside world is done or tried (directory, open files, ports, a reshard that
@@ -12,15 +12,13 @@
 #include "cluster/settings/settings.h"
 #include "cluster/shard/shared_config.h"
 #include "persist/shard/persist.h"
+#include "replication/replica/promotion.h"
 #include "replication/replica/replica.h"
 
 #include "base/mutant.h"
 #include "command/home_presets.h"
-#include "config/config_environment.h"
-#include "config/config_included.h"
 #include "config/config_text.h"
 
-#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -32,6 +30,8 @@ struct change {
     bool is_from_client; /* and not from another member */
     bool resets;         /* it is a CONFIG RESET */
     bool is_dropped;     /* shard 0 had no memory for it, so no shard applies it */
+    bool stores_marker;
+    struct promotion_marker marker;
 };
 
 enum {
@@ -95,6 +95,7 @@ static void follow(struct shard *shard, void *argument, struct scatter_part *par
     config_copy(&old, shard_config(shard));
     shard_update_config(shard, &change->update);
     const struct config *config = shard_config(shard);
+    bool awaits_write = false;
     if (shard_index(shard) == 0) {
         char error[TLS_ERROR_MAX];
         part->numbers[PART_TLS_FAILED] = change->sets_tls && !secure_configure(shard, error, sizeof error);
@@ -109,7 +110,7 @@ static void follow(struct shard *shard, void *argument, struct scatter_part *par
             peers_set_factor(shard, config->cluster_replication_factor);
         if (config_update_sets(&change->update, &old, SLICE("cluster-home-keys")))
             home_settings_request(shard, config_text_slice(&config->cluster_home_keys));
-        settings_commit(shard);
+        awaits_write = settings_commit(shard) && change->is_from_client;
         if (shard_node(shard)->host.configured)
             shard_node(shard)->host.configured(shard_node(shard)->host.context, config);
     } else {
@@ -123,6 +124,10 @@ static void follow(struct shard *shard, void *argument, struct scatter_part *par
     if (old.maxmemory_clients != config->maxmemory_clients) client_eviction_begin(shard);
     config_free(&old);
     shard_configure(shard);
+    if (awaits_write)
+        settings_await_write(shard, part);
+    else if (change->stores_marker && shard_index(shard) == 0) /* never on a cluster member */
+        promotion_store_marker(shard, part, &change->marker);
 }
 
 /* ---- CONFIG SET on the session's shard ---- */
@@ -278,16 +283,16 @@ static void ask(struct command_context *ctx, const struct slice *words, size_t c
     config_free(&next);
 }
 
-void config_tell(struct command_context *ctx, const char *name, const char *value)
+void config_tell_replicaof(struct command_context *ctx, const char *value, bool promotes)
 {
-    struct slice words[] = {config_slice(name), config_slice(value)};
+    struct slice words[] = {SLICE("replicaof"), config_slice(value)};
     struct config next;
     config_copy(&next, ctx->config);
     struct change *change = config_force(&next, words[0], words[1]) ? calloc(1, sizeof *change) : NULL;
-    if (change)
-        change_send(ctx, change, &next, words, ARRAY_LEN(words));
-    else
+    if (!change)
         command_out_of_memory(ctx);
+    else if (change_send(ctx, change, &next, words, ARRAY_LEN(words)))
+        change->stores_marker = promotion_note_replicaof(ctx, promotes);
     config_free(&next);
 }
 
@@ -376,116 +381,4 @@ void cmd_config_reset(struct command_context *ctx)
     }
     free(values);
     free(words);
-}
-
-/* ---- CONFIG REWRITE ---- */
-
-#define CONFIG_FILE_MAX (64u << 20)
-
-/* With shared users, another member may have replaced the password of this node's `requirepass`. */
-static bool has_replaced_password(const struct shard *shard)
-{
-    const struct config *config = shard_config(shard);
-    return settings_are_shared(shard) && config->requirepass.len &&
-           !config_is_from_variable(config, SLICE("requirepass")) &&
-           !acl_user_has_password(acl_default(shard_acl(shard)), config_text_slice(&config->requirepass));
-}
-
-/* Only the hash of the new password is known. If the ACL file has left `default` to `requirepass`, the files
- * would otherwise ask for no password at all. */
-static bool needs_acl_save(struct shard *shard)
-{
-    return shard_config(shard)->aclfile.len && !users_file_declares_default(shard);
-}
-
-/* Initializes `found` with what the included files say now. False: no memory. */
-static bool read_included_secrets(struct shard *shard, struct config *found)
-{
-    const struct config *config = shard_config(shard);
-    bool has_memory = true;
-    config_copy(found, config);
-    memset(found->from_include, 0, sizeof found->from_include);
-    for (const char *at = config->included_files.ptr; *at && has_memory; at = strchr(at, '\n') + 1) {
-        char *path = strndup(at, strcspn(at, "\n"));
-        size_t len = 0;
-        int error = -ENOMEM;
-        char *text = path ? io_file_load(shard_io(shard), path, CONFIG_FILE_MAX, &len, &error) : NULL;
-        has_memory = text ? config_included_read(found, (struct slice){text, len}) : error != -ENOMEM;
-        free(text);
-        free(path);
-    }
-    return has_memory;
-}
-
-static int rewrite_config(struct shard *shard, const struct config *included, bool force)
-{
-    const struct config *config = shard_config(shard);
-    const bool is_replaced = has_replaced_password(shard);
-    struct slice password = config_text_slice(is_replaced ? &included->requirepass : &config->requirepass);
-    const bool drops_password =
-        is_replaced && !acl_user_has_password(acl_default(shard_acl(shard)), password);
-    if (drops_password) password = SLICE("");
-    size_t len = 0;
-    int error = drops_password && needs_acl_save(shard) ? shard_save_users(shard) : 0;
-    if (error) return error;
-    char *old = io_file_load(shard_io(shard), config->file.ptr, CONFIG_FILE_MAX, &len, &error);
-    if (!old && error != -ENOENT) return error;
-    size_t fresh_len = 0;
-    struct buffer users;
-    buffer_init(&users);
-    /* An included file may declare `default`; then it must be compared with that, even as a fresh user,
-     * unless its password is a variable's. */
-    if (!config_is_from_variable(config, SLICE("requirepass")) &&
-        memmem(config->included_users.ptr, config->included_users.len, "user default ",
-               strlen("user default ")))
-        users_write(shard_acl(shard), &users);
-    else if (!config->aclfile.len)
-        users_write_config(shard_acl(shard), password, &users);
-    if (users.failed) {
-        buffer_free(&users);
-        free(old);
-        return -ENOMEM;
-    }
-    struct config in_force;
-    char *fresh = NULL;
-    if (shared_config_copy(&in_force, config, shard_node(shard)->cluster) &&
-        (!is_replaced || config_force(&in_force, SLICE("requirepass"), password))) {
-        config_included_mark(&in_force, included);
-        fresh = config_rewrite(&in_force, (struct slice){users.begin, buffer_len(&users)},
-                               (struct slice){old ? old : "", len}, force, &fresh_len);
-    }
-    buffer_free(&users);
-    error = fresh ? io_file_store_atomic(shard_io(shard), config->file.ptr, fresh, fresh_len) : -ENOMEM;
-    if (!error) settings_note_rewrite(shard, &in_force);
-    config_free(&in_force);
-    free(fresh);
-    free(old);
-    return error;
-}
-
-int shard_rewrite_config(struct shard *shard, bool force)
-{
-    struct config included;
-    const int error =
-        read_included_secrets(shard, &included) ? rewrite_config(shard, &included, force) : -ENOMEM;
-    config_free(&included);
-    return error;
-}
-
-void cmd_config_rewrite(struct command_context *ctx)
-{
-    if (!ctx->config->file.len) {
-        reply_error(ctx->reply, "ERR The server is running without a config file");
-        return;
-    }
-    int error = shard_rewrite_config(ctx->shard, false);
-    char line[256];
-    if (error == 0) {
-        note(shard_node(ctx->shard), "CONFIG REWRITE executed with success.");
-        reply_ok(ctx->reply);
-        return;
-    }
-    snprintf(line, sizeof line, "CONFIG REWRITE failed: %s", strerror(-error));
-    note(shard_node(ctx->shard), line);
-    reply_errorf(ctx->reply, "ERR Rewriting config file: %s", strerror(-error));
 }

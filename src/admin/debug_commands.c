@@ -122,7 +122,7 @@ static void debug_log(struct command_context *ctx)
 
 static void debug_rewrite_all(struct command_context *ctx)
 {
-    int error = ctx->config->file.len ? shard_rewrite_config(ctx->shard, true) : 0;
+    int error = ctx->config->file.len ? config_rewrite_all(ctx->shard) : 0;
     if (!ctx->config->file.len)
         reply_error(ctx->reply, "ERR The server is running without a config file");
     else if (error)

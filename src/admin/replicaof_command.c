@@ -26,8 +26,7 @@ static void ask_to_follow(struct command_context *ctx)
         reply_status(ctx->reply, "OK Already connected to specified master");
     } else {
         if (!ends) (void)snprintf(text, sizeof text, "%.*s %d", (int)host.len, host.ptr, (int)port);
-        promotion_note_replicaof(ctx, ends);
-        config_tell(ctx, "replicaof", text);
+        config_tell_replicaof(ctx, text, ends);
     }
 }
 

@@ -58,12 +58,15 @@ void users_publish(struct shard *shard, struct acl *acl);
 void users_refresh(struct shard *shard); /* picks up what was published */
 /* Shard 0: CONFIG SET requirepass. False: no memory. */
 bool users_set_password(struct shard *shard, struct slice password);
-/* Shard 0: reads `aclfile`. With `keeps_default`, the current user `default` stands in for the one that
+/* Any thread; it blocks. Returns the malloc'ed text of `aclfile`, or NULL with the cause in `why`. */
+char *users_load_file(struct io *io, const struct config *config, size_t *len, struct buffer *why);
+/* Shard 0: parses that text. With `keeps_default`, the current user `default` stands in for the one that
  * `requirepass` would make. Unless `configured` is NULL, `as_at_start` gets the users of a start with that
  * configuration. Both are references. NULL: `why` has the cause, or has failed for lack of memory. */
-struct acl *users_read_file(struct shard *shard, bool keeps_default, const struct config *configured,
-                            struct acl **as_at_start, struct buffer *why);
-bool users_file_declares_default(struct shard *shard);       /* any shard; false if it cannot be read */
+struct acl *users_read_file(struct shard *shard, struct slice text, bool keeps_default,
+                            const struct config *configured, struct acl **as_at_start, struct buffer *why);
+/* Any thread; it blocks. False if the file cannot be read. */
+bool users_file_declares_default(struct io *io, const struct config *config);
 void users_replace(struct shard *shard, struct acl *read);   /* like users_publish(), for that result */
 uint64_t users_sum_text(struct slice text);                  /* never 0 */
 void users_write(const struct acl *acl, struct buffer *out); /* as the lines of an ACL file */

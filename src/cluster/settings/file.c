@@ -11,6 +11,7 @@
 #include <stdio.h>
 
 #include "base/crc.h"
+#include "io/loop.h"
 #include "persist/shard/persist.h"
 
 #define FORMAT        1
@@ -132,7 +133,7 @@ static void end_write(struct shard *shard, struct settings *settings, int error)
     last->is_open = false;
 }
 
-static void begin_write(struct shard *shard, struct settings *settings, bool may_block)
+static void begin_write(struct shard *shard, struct settings *settings, bool blocks)
 {
     struct settings_write *next = &settings->last;
     next->began_us = io_monotonic_us(shard_io(shard));
@@ -141,13 +142,21 @@ static void begin_write(struct shard *shard, struct settings *settings, bool may
     memcpy(next->path, settings->path, sizeof next->path);
     encode_file(settings, &next->file);
     settings->is_unstored = false;
-    if (may_block)
+    if (blocks)
         end_write(shard, settings, write_file(shard_io(shard), &next->write.job));
     else
         state_write_hand_over(shard_node(shard)->cluster, &next->write);
 }
 
-void settings_store(struct shard *shard, struct settings *settings, enum settings_urgency urgency)
+static bool may_block(struct shard *shard, enum settings_urgency urgency)
+{
+    const struct node *node = shard_node(shard);
+    if (!peers_state(shard)->has_served) return true;
+    return urgency != SETTINGS_IN_BACKGROUND &&
+           (atomic_load(&node->stop) || !io_loop_is_shared(node->cluster->io));
+}
+
+bool settings_store(struct shard *shard, struct settings *settings, enum settings_urgency urgency)
 {
     const struct settings_write *last = &settings->last;
     if (last->is_open && !atomic_load(&last->write.is_running)) end_write(shard, settings, last->write.error);
@@ -156,10 +165,12 @@ void settings_store(struct shard *shard, struct settings *settings, enum setting
     settings->is_unstored |= settings->stored_id != settings->entries.last_id;
     settings->stored_id = settings->entries.last_id;
     publish_pending(settings);
-    if (!needs_storing(settings) || last->is_open) return;
-    if (urgency != SETTINGS_AT_ONCE && io_monotonic_us(shard_io(shard)) < settings->stores_after_us) return;
-    begin_write(shard, settings, urgency != SETTINGS_IN_BACKGROUND || !peers_state(shard)->has_served);
+    if (!needs_storing(settings) || last->is_open) return false;
+    if (urgency != SETTINGS_AT_ONCE && io_monotonic_us(shard_io(shard)) < settings->stores_after_us)
+        return false;
+    begin_write(shard, settings, may_block(shard, urgency));
     publish_pending(settings);
+    return last->is_open;
 }
 
 /* ---- loading ---- */

@@ -300,22 +300,19 @@ bool readings_note_users(struct settings *settings, const struct acl *users, con
 static void hand_over(struct shard *shard, struct settings *settings)
 {
     atomic_store(&settings->files.has_news, true);
-    if (shard_index(shard) == 0)
-        settings_store(shard, settings, SETTINGS_AT_ONCE);
-    else
-        node_knock_at(shard_node(shard), 0);
+    if (shard_index(shard) != 0) node_knock_at(shard_node(shard), 0);
 }
 
 /* With the lock. */
-static void set_written_users(struct shard *shard, struct settings *settings, uint64_t text_sum)
+static void set_written_users(struct settings *settings, struct acl *users, uint64_t text_sum)
 {
     if (!settings->is_shared) return;
     acl_release(settings->files.users);
-    settings->files.users = acl_retain(shard_acl(shard));
+    settings->files.users = acl_retain(users);
     settings->files.text_sum = text_sum;
 }
 
-void settings_note_rewrite(struct shard *shard, const struct config *written)
+void settings_note_rewrite(struct shard *shard, const struct config *written, struct acl *users)
 {
     struct settings *settings = settings_of(shard);
     struct config_update update;
@@ -335,18 +332,18 @@ void settings_note_rewrite(struct shard *shard, const struct config *written)
     }
     if (is_from_file(written, "requirepass")) config_update_add(&update, SLICE("requirepass"));
     config_follow(&files->config, &update);
-    if (!written->aclfile.len) set_written_users(shard, settings, 0);
+    if (!written->aclfile.len) set_written_users(settings, users, 0);
     io_mutex_unlock(&files->lock);
     config_free(&update.values);
     hand_over(shard, settings);
 }
 
-void settings_note_saved_users(struct shard *shard, uint64_t text_sum)
+void settings_note_saved_users(struct shard *shard, struct acl *users, uint64_t text_sum)
 {
     struct settings *settings = settings_of(shard);
     if (!settings_are_shared(shard)) return;
     io_mutex_lock(&settings->files.lock);
-    set_written_users(shard, settings, text_sum);
+    set_written_users(settings, users, text_sum);
     io_mutex_unlock(&settings->files.lock);
     hand_over(shard, settings);
 }

@@ -57,10 +57,15 @@ void settings_note_config(struct shard *shard, const struct config_update *updat
                           bool resets);
 /* ACL LOAD, on any node, with the results of users_read_file(). It takes both references. */
 void settings_load_users(struct shard *shard, struct acl *loaded, struct acl *as_at_start);
-void settings_commit(struct shard *shard); /* before the reply: stores them, unless that was done just now */
-/* Any shard: CONFIG REWRITE has written these values; ACL SAVE a text with this users_sum_text(). */
-void settings_note_rewrite(struct shard *shard, const struct config *written);
-void settings_note_saved_users(struct shard *shard, uint64_t text_sum);
+/* Any shard: CONFIG REWRITE has written these values, and these users unless there is an ACL file; ACL SAVE
+ * these users, as a text with this users_sum_text(). */
+void settings_note_rewrite(struct shard *shard, const struct config *written, struct acl *users);
+void settings_note_saved_users(struct shard *shard, struct acl *users, uint64_t text_sum);
+
+/* These two store what has been noted. True: a write has begun, which the reply has to await. */
+bool settings_commit(struct shard *shard);       /* after a change, unless that was done just now */
+bool settings_commit_files(struct shard *shard); /* after CONFIG REWRITE and ACL SAVE */
+void settings_await_write(struct shard *shard, struct scatter_part *part); /* see shard/disk_wait.h */
 
 /* ---- for DOCTOR ---- */
 

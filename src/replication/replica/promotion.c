@@ -32,25 +32,58 @@ static bool is_sentinel(const struct session *session)
            memcmp(session->name.ptr + session->name.len - tail.len, tail.ptr, tail.len) == 0;
 }
 
-static void set_detached(struct shard *shard, bool is_detached)
+/* True: the marker has to follow. */
+static bool set_detached(struct shard *shard, bool is_detached)
 {
-    const struct config *config = shard_config(shard);
-    struct io *io = shard_io(shard);
-    if (atomic_exchange(&shared_state(shard)->is_detached, is_detached) == is_detached) return;
+    if (atomic_exchange(&shared_state(shard)->is_detached, is_detached) == is_detached) return false;
     atomic_store(&shared_state(shard)->has_refused_sentinel, false);
-    if (!shard_node(shard)->host.log_start) return; /* it has no files */
-    if (!is_detached) {
-        io_file_remove(io, MARKER);
-        return;
+    return shard_node(shard)->host.log_start != NULL; /* or it has no files */
+}
+
+static void attach_at_once(struct shard *shard)
+{
+    if (set_detached(shard, false)) io_file_remove(shard_io(shard), MARKER);
+}
+
+/* ---- the marker after REPLICAOF ---- */
+
+static void prepare_marker(struct shard *shard, struct disk_job *job)
+{
+    struct promotion_marker *marker = OWNER_OF(job, struct promotion_marker, job);
+    marker->is_detached = &shared_state(shard)->is_detached;
+    marker->persists = shard_config(shard)->appendonly || shard_config(shard)->save_count;
+}
+
+static int write_marker(struct io *io, struct io_file_job *job)
+{
+    const struct promotion_marker *marker = OWNER_OF(job, struct promotion_marker, job.file);
+    int error = 0;
+    if (atomic_load(marker->is_detached)) {
+        if (marker->persists) io_dir_make(io, LOG_FOLDER); /* a node that stores nothing gets no directory */
+        error = io_file_store_atomic(io, MARKER, "", 0);
     }
-    /* A node that stores nothing gets no directory for this. */
-    const bool persists = config->appendonly || config->save_count;
-    if (persists) io_dir_make(io, LOG_FOLDER);
-    if (io_file_store_atomic(io, MARKER, "", 0) != 0 && persists)
+    /* Checked again, since attach_at_once() may have run during the write. */
+    if (!atomic_load(marker->is_detached)) io_file_remove(io, MARKER);
+    return error;
+}
+
+static void finish_marker(struct shard *shard, struct disk_job *job, struct scatter_part *part)
+{
+    if (job->result && OWNER_OF(job, struct promotion_marker, job)->persists)
         warn(shard,
              "Cannot write " MARKER
              ". After a restart, Sentinels of the former primary could make this node a replica again");
 }
+
+void promotion_store_marker(struct shard *shard, struct scatter_part *part, struct promotion_marker *marker)
+{
+    marker->job =
+        (struct disk_job){.prepare = prepare_marker, .file.run = write_marker, .finish = finish_marker};
+    disk_wait_let_others_answer(shard, part);
+    disk_wait_for_job(shard, part, &marker->job);
+}
+
+/* ---- events ---- */
 
 void promotion_start(struct shard *shard)
 {
@@ -58,7 +91,7 @@ void promotion_start(struct shard *shard)
         !shard_node(shard)->host.log_start || io_file_size(shard_io(shard), MARKER) < 0)
         return;
     atomic_store(&shared_state(shard)->is_detached, true);
-    set_detached(shard, !shard_config(shard)->master_host[0]);
+    if (shard_config(shard)->master_host[0]) attach_at_once(shard);
     service_activate_everywhere(shard_node(shard), &replica_service); /* for the messages */
 }
 
@@ -75,9 +108,9 @@ bool promotion_refuses(struct command_context *ctx)
     return true;
 }
 
-void promotion_note_replicaof(struct command_context *ctx, bool promotes)
+bool promotion_note_replicaof(struct command_context *ctx, bool promotes)
 {
-    set_detached(ctx->shard, promotes && !is_sentinel(ctx->session));
+    return set_detached(ctx->shard, promotes && !is_sentinel(ctx->session));
 }
 
 /* As the Sentinel reaches this node, or as the node has announced itself. */
@@ -105,6 +138,5 @@ void promotion_note_message(struct command_context *ctx, enum topic_kind kind)
         fields[i] = (struct slice){rest.ptr, (size_t)(comma - rest.ptr)};
         rest = (struct slice){comma + 1, rest.len - fields[i].len - 1};
     }
-    if (is_own_address(ctx, fields[HELLO_MASTER_HOST], fields[HELLO_MASTER_PORT]))
-        set_detached(ctx->shard, false);
+    if (is_own_address(ctx, fields[HELLO_MASTER_HOST], fields[HELLO_MASTER_PORT])) attach_at_once(ctx->shard);
 }

@@ -9,10 +9,20 @@
 #ifndef WEFT_REPLICATION_REPLICA_PROMOTION_H
 #define WEFT_REPLICATION_REPLICA_PROMOTION_H
 
-#include "shard/service.h"
+#include "shard/disk_wait.h"
 
 bool promotion_refuses(struct command_context *ctx); /* true: it has replied with an error */
-void promotion_note_replicaof(struct command_context *ctx, bool promotes); /* the role is about to change */
+/* The role is about to change. True: promotion_store_marker() has to follow. */
+bool promotion_note_replicaof(struct command_context *ctx, bool promotes);
+
+struct promotion_marker {
+    struct disk_job job;
+    const _Atomic bool *is_detached;
+    bool persists;
+};
+
+/* On shard 0: makes the reply wait until a file says whether the node is detached (shard/disk_wait.h). */
+void promotion_store_marker(struct shard *shard, struct scatter_part *part, struct promotion_marker *marker);
 
 /* For the replica's service. */
 void promotion_start(struct shard *shard);

@@ -400,11 +400,9 @@ static void audit_default(const struct shard *shard, const struct acl *acl, bool
 }
 
 /* The user `default` for a text that does not declare it. NULL: no memory. */
-static struct acl_user *make_default(const struct shard *shard, const struct config *config,
-                                     bool keeps_default)
+static struct acl_user *make_default(const struct config *config, struct acl *kept)
 {
-    struct acl *acl =
-        keeps_default ? acl_retain(shard->node->acl) : acl_create(config_text_slice(&config->requirepass));
+    struct acl *acl = kept ? acl_retain(kept) : acl_create(config_text_slice(&config->requirepass));
     struct acl_user *user = acl ? acl_user_copy(acl_default(acl)) : NULL;
     acl_release(acl);
     return user;
@@ -420,7 +418,7 @@ static struct acl *read_text(struct shard *shard, struct slice text, const char 
                              const struct config *as_at_start, struct buffer *why)
 {
     const struct config *config = as_at_start ? as_at_start : &shard->config;
-    struct acl_user *otherwise = make_default(shard, config, keeps_default);
+    struct acl_user *otherwise = make_default(config, keeps_default ? shard->node->acl : NULL);
     struct acl *acl = otherwise ? acl_file_read(text, name, all_channels(shard), otherwise, why) : NULL;
     bool is_declared = acl && acl_default(acl) != otherwise;
     if (is_declared && requirepass_wins(config, acl) &&
@@ -441,14 +439,27 @@ void users_replace(struct shard *shard, struct acl *read)
     users_publish(shard, read);
 }
 
-bool users_file_declares_default(struct shard *shard)
+char *users_load_file(struct io *io, const struct config *config, size_t *len, struct buffer *why)
 {
-    const char *name = shard->config.aclfile.ptr;
+    const char *name = config->aclfile.ptr;
+    int error;
+    char *text = io_file_load(io, name, FILE_MAX, len, &error);
+    if (text) return text;
+    const char *reason = strerror(-error);
+    BUFFER_APPEND_LITERAL(why, "Error loading ACLs, opening file '");
+    buffer_append(why, name, strlen(name));
+    BUFFER_APPEND_LITERAL(why, "': ");
+    buffer_append(why, reason, strlen(reason));
+    return NULL;
+}
+
+bool users_file_declares_default(struct io *io, const struct config *config)
+{
+    const char *name = config->aclfile.ptr;
     struct buffer why = {0};
     size_t len;
-    int error;
-    char *text = io_file_load(shard->io, name, FILE_MAX, &len, &error);
-    struct acl_user *otherwise = text ? make_default(shard, &shard->config, false) : NULL;
+    char *text = users_load_file(io, config, &len, &why);
+    struct acl_user *otherwise = text ? make_default(config, NULL) : NULL;
     struct acl *acl =
         otherwise ? acl_file_read((struct slice){text, len}, name, false, otherwise, &why) : NULL;
     const bool is_declared = acl && acl_default(acl) != otherwise;
@@ -459,27 +470,24 @@ bool users_file_declares_default(struct shard *shard)
     return is_declared;
 }
 
-struct acl *users_read_file(struct shard *shard, bool keeps_default, const struct config *configured,
-                            struct acl **as_at_start, struct buffer *why)
+struct acl *users_read_file(struct shard *shard, struct slice text, bool keeps_default,
+                            const struct config *configured, struct acl **as_at_start, struct buffer *why)
 {
     const char *name = shard->config.aclfile.ptr;
-    size_t len;
-    int error;
-    char *text = io_file_load(shard->io, name, FILE_MAX, &len, &error);
-    if (!text) {
-        const char *reason = strerror(-error);
-        BUFFER_APPEND_LITERAL(why, "Error loading ACLs, opening file '");
-        buffer_append(why, name, strlen(name));
-        BUFFER_APPEND_LITERAL(why, "': ");
-        buffer_append(why, reason, strlen(reason));
-        return NULL;
-    }
-    struct acl *acl = read_text(shard, (struct slice){text, len}, name, keeps_default, NULL, why);
+    struct acl *acl = read_text(shard, text, name, keeps_default, NULL, why);
     if (acl && configured) {
-        *as_at_start = read_text(shard, (struct slice){text, len}, name, false, configured, why);
+        *as_at_start = read_text(shard, text, name, false, configured, why);
         if (!*as_at_start) acl_release(acl);
         if (!*as_at_start) acl = NULL;
     }
+    return acl;
+}
+
+static struct acl *read_file_at_start(struct shard *shard, struct buffer *why)
+{
+    size_t len;
+    char *text = users_load_file(shard->io, &shard->config, &len, why);
+    struct acl *acl = text ? users_read_file(shard, (struct slice){text, len}, false, NULL, NULL, why) : NULL;
     free(text);
     return acl;
 }
@@ -497,7 +505,7 @@ int shard_read_users(struct shard *shard, char *error, size_t error_len)
     }
     buffer_init(&why);
     if (!config->aclfile.len && !lines.len) return 0;
-    struct acl *acl = config->aclfile.len ? users_read_file(shard, false, NULL, NULL, &why)
+    struct acl *acl = config->aclfile.len ? read_file_at_start(shard, &why)
                                           : read_text(shard, lines, "the configuration", false, NULL, &why);
     const bool is_read = acl != NULL;
     if (is_read) users_replace(shard, acl);
