@@ -382,7 +382,6 @@ void cluster_serve(struct cluster_thread *t, bool is_first);
 void cluster_load_table(struct cluster_thread *t);      /* ON_LOADED */
 void cluster_take_table_path(struct cluster_thread *t); /* if `dir` has changed */
 void cluster_save_table(struct cluster_thread *t);      /* stored_table.c; if it is due */
-bool cluster_is_saving_timeline(const struct cluster_thread *t);
 /* That of the member table, in LOG_PATH_MAX bytes. False: this node keeps no data. */
 bool cluster_find_directory(const struct cluster_thread *t, char *directory);
 /* Before ON_LOADED: does the saved table show that this node has served, or has known another? */
@@ -392,8 +391,16 @@ bool cluster_is_current(const struct cluster_thread *t, const struct replog *log
 
 /* ---- link/timeline.c ---- */
 void cluster_load_timeline(struct cluster_thread *t);
-/* Stores it, and ends all links. Returns 0, or -errno and changes nothing. */
-int cluster_change_timeline(struct cluster_thread *t, uint64_t timeline);
+
+/* ---- stored_table.c ---- */
+/* `error` is 0 or -errno. After an error the timeline is still `former`. */
+typedef void timeline_changed(struct cluster_thread *t, uint64_t former, int error);
+/* Stores the timeline, adopts it, ends all links and calls `done`, perhaps at once. Unless it `merges`, the
+ * node has no links meanwhile, since they could bring data of its former timeline. False: that file is being
+ * written, and nothing happens. */
+bool cluster_change_timeline(struct cluster_thread *t, uint64_t timeline, bool merges,
+                             timeline_changed *done);
+bool cluster_is_between_timelines(const struct cluster_thread *t); /* a change that is no merge has begun */
 
 /* ---- link/link.c ---- */
 struct cluster_link *link_dial(struct cluster_thread *t, const struct membership_effect *effect);

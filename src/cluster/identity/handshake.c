@@ -1,7 +1,6 @@
 /* Decides by names and IDs whether a handshake becomes a link. See identity.h.
  *
  * CLUSTER MERGE changes one node's ID. Its greetings then name its former ID and members, which follow. */
-#include <errno.h>
 #include <inttypes.h>
 
 #include "base/moment.h"
@@ -74,31 +73,45 @@ static struct founding_state read_state(const struct link_greeting *greeting)
 
 /* ---- another ID ---- */
 
-static bool take_id(struct cluster_thread *t, uint64_t id)
+static void warn_of_disk(struct cluster_thread *t, int error)
 {
-    const int error = cluster_change_timeline(t, id);
-    if (error && error != -EAGAIN)
-        cluster_complain(t, "This node cannot store the cluster's ID in `dir`: %s", strerror(-error));
-    return !error;
+    cluster_complain(t, "This node cannot store the cluster's ID in `dir`: %s", strerror(-error));
 }
 
-static void join(struct cluster_thread *t, uint64_t id)
+static void end_join(struct cluster_thread *t, uint64_t former, int error)
 {
+    const uint64_t id = atomic_load(&t->shared->timeline);
     char time[MOMENT_TEXT_MAX];
-    /* Until its home log is loaded, it may only seem to be blank. */
-    if (atomic_load(&t->shared->home.is_loaded) && take_id(t, id) && timeline_restore_ms(id))
+    if (error)
+        warn_of_disk(t, error);
+    else if (timeline_restore_ms(id))
         cluster_say(t, CONFIG_LOG_NOTICE, "Joining a cluster that was restored to %s",
                     moment_write(timeline_restore_ms(id), time));
 }
 
-static void merge(struct cluster_thread *t, uint64_t id)
+static void join(struct cluster_thread *t, uint64_t id)
 {
-    const uint64_t former = atomic_load(&t->shared->timeline);
-    if (id == former || !take_id(t, id)) return;
+    /* Until its home log is loaded, it may only seem to be blank. */
+    if (atomic_load(&t->shared->home.is_loaded)) cluster_change_timeline(t, id, false, end_join);
+}
+
+static void end_merge(struct cluster_thread *t, uint64_t former, int error)
+{
+    if (error) {
+        warn_of_disk(t, error);
+        return;
+    }
     *t->split = (struct split_state){.merged_id = former, .merged_members = t->status->nodes};
     atomic_store(&t->shared->identity.split_since_us, 0);
     cluster_say(t, CONFIG_LOG_WARNING,
-                "Merging the cluster %016" PRIx64 " into %016" PRIx64 " (CLUSTER MERGE)", former, id);
+                "Merging the cluster %016" PRIx64 " into %016" PRIx64 " (CLUSTER MERGE)", former,
+                atomic_load(&t->shared->timeline));
+}
+
+/* False: it has to be tried again. */
+static bool merge(struct cluster_thread *t, uint64_t id)
+{
+    return id == atomic_load(&t->shared->timeline) || cluster_change_timeline(t, id, true, end_merge);
 }
 
 static bool is_merged_by(const struct link_greeting *node, const struct link_greeting *peer)
@@ -172,6 +185,7 @@ static bool may_link(struct cluster_link *link)
     const bool has_other_name = *own_name && *name && strcmp(own_name, name) != 0;
     newcomer_hear(link, has_other_name ? NULL : &theirs);
     if (link->has_failed || !link->id || !link->theirs.link) return false;
+    if (cluster_is_between_timelines(link->thread)) return false;
     if (has_other_name) {
         cluster_complain(link->thread,
                          "Node %u is not linked: its cluster-name is %s. Correct that, or cluster-seeds",
@@ -194,7 +208,8 @@ bool identity_check(struct cluster_link *link)
 static void tick(struct cluster_thread *t)
 {
     struct identity_shared *shared = &t->shared->identity;
-    if (atomic_exchange(&shared->wants_merge, false)) merge(t, atomic_load(&shared->merge_id));
+    if (atomic_exchange(&shared->wants_merge, false) && !merge(t, atomic_load(&shared->merge_id)))
+        atomic_store(&shared->wants_merge, true);
     if (t->now_us > t->split->heard_us + ALARM_US) atomic_store(&shared->split_since_us, 0);
 }
 

@@ -1,5 +1,4 @@
 /* Gathers the facts for membership/founding.h, and carries out its decisions. See identity.h. */
-#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -17,6 +16,7 @@
 
 struct newcomer {
     struct founding_facts facts;
+    struct founding_decision decision; /* the last one. With a new ID it holds only once that is stored */
     struct probe {
         struct cluster_link *link; /* NULL: none is under way */
         int64_t began_us;
@@ -70,11 +70,31 @@ static void log_membership(struct cluster_thread *t)
                 facts->has_member_table ? "Joined" : "Founded", t->shared->identity.name, facts->own.id);
 }
 
+static void carry_out(struct cluster_thread *t)
+{
+    struct newcomer *own = t->newcomer;
+    const struct founding_decision *decision = &own->decision;
+    own->facts.own = decision->next;
+    if (decision->next.stage == FOUNDING_MEMBER) log_membership(t);
+    publish(t, (struct identity_wait){decision->wait, (uint8_t)decision->seed,
+                                      own->probes[decision->seed].failure});
+}
+
+static void end_storing(struct cluster_thread *t, uint64_t former, int error)
+{
+    if (!error) {
+        carry_out(t);
+        return;
+    }
+    t->newcomer->stores_after_us = t->now_us + STORE_RETRY_US;
+    publish(t, (struct identity_wait){.reason = FOUNDING_CANNOT_STORE, .cause = (uint16_t)-error});
+}
+
 static void decide(struct cluster_thread *t)
 {
     struct newcomer *own = t->newcomer;
     struct founding_facts *facts = &own->facts;
-    if (!is_newcomer(t) || t->stop_us) return;
+    if (!is_newcomer(t) || t->stop_us || cluster_is_between_timelines(t)) return;
     facts->has_waited = t->now_us >= own->loaded_us + own->callers_wait_us;
     facts->is_forced = atomic_load(&t->shared->identity.wants_creation);
     facts->has_member_table = !wholeness_knows_nobody(t);
@@ -82,20 +102,11 @@ static void decide(struct cluster_thread *t)
     facts->caller = (struct founding_state){0};
     /* The command must not take effect later, when that member is out of reach. */
     if (decision.wait == FOUNDING_WAITS_FOR_MEMBER) atomic_store(&t->shared->identity.wants_creation, false);
-    if (decision.next.id != facts->own.id) {
-        if (t->now_us < own->stores_after_us) return;
-        const int error = cluster_change_timeline(t, decision.next.id);
-        if (error == -EAGAIN) return;
-        if (error) {
-            own->stores_after_us = t->now_us + STORE_RETRY_US;
-            publish(t, (struct identity_wait){.reason = FOUNDING_CANNOT_STORE, .cause = (uint16_t)-error});
-            return;
-        }
-    }
-    facts->own = decision.next;
-    if (facts->own.stage == FOUNDING_MEMBER) log_membership(t);
-    publish(
-        t, (struct identity_wait){decision.wait, (uint8_t)decision.seed, own->probes[decision.seed].failure});
+    own->decision = decision;
+    if (decision.next.id == facts->own.id)
+        carry_out(t);
+    else if (t->now_us >= own->stores_after_us)
+        cluster_change_timeline(t, decision.next.id, false, end_storing);
 }
 
 /* Data with dots, or of a member of 0.1.0, comes from a cluster even if the member table is missing. */

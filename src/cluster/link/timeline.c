@@ -1,7 +1,6 @@
 /* The stored timeline (persist/archive/timeline.h), which is the cluster's ID (identity/identity.h). */
 #include "cluster/internal.h"
 
-#include <errno.h>
 #include <stdio.h>
 
 #include "persist/archive/timeline.h"
@@ -28,20 +27,4 @@ void cluster_load_timeline(struct cluster_thread *t)
                     "this one. Copy the file from one of them",
                     directory, strerror(-error));
     atomic_store(&t->shared->timeline, timeline);
-}
-
-int cluster_change_timeline(struct cluster_thread *t, uint64_t timeline)
-{
-    char directory[LOG_PATH_MAX];
-    if (cluster_is_saving_timeline(t)) return -EAGAIN; /* the old one could replace it */
-    if (cluster_find_directory(t, directory)) {
-        io_dir_make(t->io, directory); /* the next call reports a failure */
-        const int error = word_file_store(t->io, directory, WORD_FILE_TIMELINE, timeline);
-        if (error) return error;
-    }
-    atomic_store(&t->shared->timeline, timeline);
-    /* They were greeted with the old one. */
-    for (struct cluster_link *link = t->links; link; link = link->next)
-        if (link->id) link_fail(link, CAUSE_NETWORK);
-    return 0;
 }
