@@ -1,14 +1,17 @@
 #!/usr/bin/python3
-"""A member goes on while the writes of its files hang (src/cluster/state_write.h, src/io/spill.h)."""
+"""A node goes on while its disk hangs (src/cluster/state_write.h, src/io/spill.h, src/shard/disk_wait.h)."""
 import os
+import pathlib
+import signal
 import sys
+import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import QUICK, Cluster  # noqa: E402
+from cluster import QUICK, Cluster, start_member  # noqa: E402
 from disk import Disk, scratch_files  # noqa: E402
-from harness import Suite, equal, wait_until  # noqa: E402
+from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 from homes import others, wait_home  # noqa: E402
-from loads import rests_in  # noqa: E402
+from loads import rdb_file, rdb_strings, rests_in  # noqa: E402
 
 suite = Suite('hung-disk')
 
@@ -92,6 +95,171 @@ def a_node_answers_while_it_stages_a_load(t):
     c = server.conn()
     check_answers_while_it_stages(disk, server, lambda: c('LOAD', 'STAGE', 'PRIMARY', '127.0.0.1', source.port))
     rests_in(c, 'staged')
+
+
+OK = ('+', b'OK')
+
+
+def waiting_commands(server):
+    """Another client asks, so the server has to be answering."""
+    with server.conn() as c:
+        rows = [dict(word.split('=', 1) for word in line.split()) for line in c('CLIENT', 'LIST').decode().splitlines()]
+    return sorted(row['cmd'] for row in rows if row['wait'] == 'shards' and row['cmd'] != 'client|list')
+
+
+def begin_waiting(server, *commands):
+    """Returns the connection, whose last command waits while another client writes and reads."""
+    before, c = len(waiting_commands(server)), server.conn()
+    c.send(commands)
+    wait_until(lambda: len(waiting_commands(server)) == before + 1, 60, 'the command waits')
+    if commands[-1] != ('EXEC',):
+        with server.conn() as other:
+            equal(other.pipeline([('SET', 'k', 'v'), ('GET', 'k')]), [OK, ('$', b'v')])
+    return c
+
+
+def start_with_files(t, disk, *args, shards=1):
+    config, users = (pathlib.Path(disk.path, name) for name in ('weft.conf', 'users.acl'))
+    config.write_text('aclfile %s\n' % users)
+    users.write_text('')
+    return t.start(['--save', '', *args], shards=shards, config=str(config), env=disk.env), config, users
+
+
+@suite.test
+def an_upload_waits_for_the_disk(t):
+    disk, data, cut = Disk('preload'), rdb_file(rdb_strings(6, b'v' * (1 << 20))), 5 << 20
+    server = t.start(['--dir', disk.path, *disk.args, '--save', ''], shards=1, env=disk.env)
+    c = server.conn()
+    with disk.stalled():
+        load_id = c('LOAD', 'STAGE', 'UPLOAD', len(data))
+        equal(c('LOAD', 'DATA', load_id, 0, data[:cut]), cut)
+        aborted = begin_waiting(server, ('LOAD', 'DATA', load_id, cut, data[cut:]))
+        c('LOAD', 'ABORT')
+        equal(aborted.read()[0], '-')
+        load_id = c('LOAD', 'STAGE', 'UPLOAD', len(data))
+        equal(c('LOAD', 'DATA', load_id, 0, data[:cut]), cut)
+        last = begin_waiting(server, ('LOAD', 'DATA', load_id, cut, data[cut:]))
+    equal(last.read(), (':', len(data)))
+    rests_in(c, 'staged')
+    c('LOAD', 'START', load_id)
+    rests_in(c, 'done')
+    equal((c('DBSIZE'), c('STRLEN', 'new:5')), (6, 1 << 20))
+
+
+@suite.test
+def files_of_settings_and_users_are_written_in_order(t):
+    disk = Disk('preload')
+    for backend, shards, seconds in ('auto', 1, 2221), ('epoll', 1, 2222), ('auto', 3, 2223):
+        server, config, users = start_with_files(t, disk, '--io', backend, shards=shards)
+        c, name = server.conn(), b'late%d' % seconds
+        with disk.stalled():
+            c('CONFIG', 'SET', 'timeout', 1111)
+            c('ACL', 'SETUSER', 'early')
+            clients = [begin_waiting(server, ('CONFIG', 'REWRITE'))]
+            begin_waiting(server, ('ACL', 'SAVE')).close()
+            c('CONFIG', 'SET', 'timeout', seconds)
+            c('ACL', 'SETUSER', name)
+            for words in ('ACL', 'SAVE'), ('ACL', 'LOAD'), ('CONFIG', 'REWRITE'):
+                clients.append(begin_waiting(server, words))
+            equal(('timeout' in config.read_text(), users.read_text()), (False, ''))
+        equal([client.read() for client in clients], [OK] * 4)
+        for path, text in (config, b'timeout %d' % seconds), (users, name):
+            equal((text in path.read_bytes(), disk.holds(text, synced=True)), (True, True))
+        equal(sorted(c('ACL', 'USERS')), [b'default', b'early', name])
+
+
+@suite.test
+def a_transaction_waits_for_its_file_and_so_does_a_stop(t):
+    disk = Disk('preload')
+    server, config, users = start_with_files(t, disk)
+    with disk.stalled():
+        c = begin_waiting(server, ('MULTI',), ('CONFIG', 'SET', 'timeout', 1111), ('CONFIG', 'REWRITE'), ('EXEC',))
+    equal([c.read() for _ in range(4)][-1], ('*', (OK, OK)))
+    true('timeout 1111' in config.read_text(), config.read_text())
+    c('ACL', 'SETUSER', 'last')
+    with disk.stalled():
+        begin_waiting(server, ('ACL', 'SAVE')).close()
+        server.process.send_signal(signal.SIGTERM)
+        true(c.at_end(), 'the stop has begun')
+    equal(server.process.wait(60), 0)
+    server.kill()
+    true('user last' in users.read_text(), users.read_text())
+
+
+@suite.test
+def acl_load_waits_for_its_file(t):
+    server, _, users = start_with_files(t, Disk('preload'))
+    users.unlink()
+    os.mkfifo(users)
+    with open(users, 'r+b', buffering=0) as pipe:
+        c = begin_waiting(server, ('ACL', 'LOAD'))
+        pipe.write(b'user piped on nopass\n')
+    equal((c.read(), sorted(c('ACL', 'USERS'))), (OK, [b'default', b'piped']))
+
+
+@suite.test
+def a_promoted_replica_takes_writes_before_it_has_stored_that(t):
+    disk, primary = Disk('preload'), t.start()
+    server = t.start(['--dir', disk.path, *disk.args, '--save', '3600 1'], shards=1, env=disk.env)
+    marker = pathlib.Path(disk.path, 'weft-data', 'detached')
+    server.conn()('REPLICAOF', '127.0.0.1', primary.port)
+    wait_for(lambda: server.info('replication')['master_link_status'], 'up')
+    with disk.stalled():
+        c = begin_waiting(server, ('REPLICAOF', 'NO', 'ONE'))
+    equal((c.read(), marker.exists()), (OK, True))
+    equal((c('REPLICAOF', '127.0.0.1', primary.port), marker.exists()), (b'OK', False))
+
+
+def start_on_disk(t, disk, node, *args, **how):
+    args = [*QUICK, '--dir', disk.path, *disk.args, '--save', '3600 1', *args]
+    return start_member(t, node, *args, env=disk.env, **how)
+
+
+@suite.test
+def a_change_of_shared_settings_is_answered_when_it_is_stored(t):
+    for shards, words, stored in ((1, ('ACL', 'SETUSER', 'latecomer'), b'latecomer'),
+                                  (2, ('CONFIG', 'SET', 'timeout', 987654), b'987654')):
+        disk = Disk('preload')
+        server = start_on_disk(t, disk, 1, '--cluster-shared-settings', 'yes', shards=shards, spread=True)
+        clients = [server.conn() for _ in range(4)]
+        wait_for(lambda c=clients[0]: c('DEBUG', 'SETTINGS-PENDING'), 0)
+        time.sleep(1)   # a change that follows a write sooner than this may be stored after its reply
+        with disk.stalled():
+            c = begin_waiting(server, words)
+            for other in clients:
+                wait_for(lambda o=other: repr([o('ACL', 'USERS'), o('CONFIG', 'GET', 'timeout')]),
+                         lambda shown: stored.decode() in shown)
+        equal((c.read(), disk.holds(stored, synced=True)), (OK, True))
+
+
+@suite.test
+def a_member_replicates_while_it_stores_the_id_of_a_merge(t):
+    def field(s, name):
+        return s.info('cluster')['cluster_' + name]
+
+    def meet():
+        return c('CLUSTER', 'MEET', '127.0.0.1', other.port, other.cluster_port)
+
+    def found(s):
+        wait_for(lambda: field(s, 'membership'), 'new')
+        s.conn()('CLUSTER', 'CREATE')
+        wait_for(lambda: field(s, 'state'), 'serving')
+        return s
+    disk, named = Disk('preload'), ['--cluster-name', 'shop']
+    first = found(start_on_disk(t, disk, 1, *named, shards=1, awaits_data=False))
+    other = found(start_member(t, 3, *QUICK, *named, awaits_data=False))
+    second = start_member(t, 2, *QUICK, *named, seeds=[first.cluster_port])
+    c, peer, own_id, other_id = first.conn(), second.conn(), field(first, 'id'), field(other, 'id')
+    wait_for(lambda: meet() and field(first, 'split'), '1')
+    with disk.stalled():
+        c('CLUSTER', 'MERGE', other_id)
+        wait_until(lambda: list(pathlib.Path(disk.path).glob('*/*timeline?*')), 60, 'the ID is being written')
+        for step in range(20):
+            c('SET', 'step', step)
+            wait_for(lambda: peer('GET', 'step'), b'%d' % step)
+        equal(field(first, 'id'), own_id)
+    wait_for(lambda: meet() and [field(s, 'id') for s in (first, second)], [other_id] * 2)
+    true(disk.holds(other_id.encode(), synced=True), 'the ID is durable')
 
 
 if __name__ == '__main__':
