@@ -95,6 +95,15 @@ bool home_spares_prefix(const struct home_keys *keys, struct slice prefix)
     return true;
 }
 
+bool home_is_spared(const struct shard *shard, const struct home_keys *keys, const struct command *command,
+                    const struct slice *argv)
+{
+    if (!(command->categories & COMMAND_CATEGORY_SEARCH) || keys->has_all) return false;
+    for (const struct service *const *at = shard_node(shard)->services; *at; at++)
+        if ((*at)->spares_home) return (*at)->spares_home(shard, keys, argv[1]);
+    return false;
+}
+
 static const char *refusal(const struct command_context *ctx, unsigned use)
 {
     if (use & HOME_MOVING)
@@ -165,6 +174,9 @@ const char *home_access_begin(struct command_context *ctx, const struct session 
         use = 0; /* WATCH will refuse */
     if (session && session->spares_home && use & HOME_FLUSHED) use = 0;
     if (session && relay_answers(session)->were_asked) use = 0; /* the holders have used the keys */
+    if (UNLIKELY(use & (HOME_LISTED | HOME_FLUSHED)) &&
+        home_is_spared(ctx->shard, ctx->home_keys, ctx->command, ctx->argv))
+        use = 0;
     if (lists_at_home(ctx, use)) use |= HOME_NAMED;
     *access =
         (struct home_access){.peers = ctx->env->peers, .now_ms = ctx->now_ms, .is_open = use & HOME_NEEDED};

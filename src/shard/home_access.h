@@ -49,6 +49,9 @@ unsigned home_use_of_request(const struct home_keys *keys, const struct session 
 const struct bitmap256 *home_visible(const struct command_context *ctx);
 /* Is every key that begins with `prefix` an ordinary key? It may say no although all are. */
 bool home_spares_prefix(const struct home_keys *keys, struct slice prefix);
+/* For a command with HOME_LISTED or HOME_FLUSHED. True: it is limited to an index without home keys. */
+bool home_is_spared(const struct shard *shard, const struct home_keys *keys, const struct command *command,
+                    const struct slice *argv);
 
 /* The generation of this node's copy of the home keys, or 0 if replica reads may not use that. The shard's
  * patterns can be ahead of the copy's, or behind. */

@@ -192,7 +192,6 @@ struct node_functions {
 struct node_search {
     _Atomic(struct catalog *) catalog; /* NULL: there has been no index */
     _Atomic uint64_t version;          /* of the sources, that it reflects */
-    _Atomic uint64_t spared_digest;    /* of home patterns that match no indexed key; or 0 */
     _Atomic int64_t indexes, documents, failures, index_bytes;
     _Atomic int64_t query_bytes; /* of running queries and of cursors */
 };

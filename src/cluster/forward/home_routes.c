@@ -23,7 +23,7 @@ unsigned home_routes_use(const struct forward_shard *own, const struct session *
     if (LIKELY(!own->home_keys)) return 0;
     unsigned use = home_use_of_request(own->home_keys, session, call->command, call->argv, call->argc);
     if (UNLIKELY(use & (HOME_LISTED | HOME_CODE)) && belongs_to_home(own, session, use)) use |= HOME_NAMED;
-    if (UNLIKELY(use & HOME_LISTED) && searches_spare_home(own, call->command)) use &= ~(unsigned)HOME_LISTED;
+    if (UNLIKELY(use & (HOME_LISTED | HOME_FLUSHED))) use = searches_spare_home(own, session, call, use);
     if (UNLIKELY(use & HOME_PUBLISHES) && messages_need_home(own, session)) use |= HOME_NAMED;
     return session->spares_home ? use & HOME_LISTED : use & ~(unsigned)HOME_ORDINARY;
 }

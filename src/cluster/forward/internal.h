@@ -594,8 +594,9 @@ static inline bool searches_use_parts(const struct command *command)
 enum service_forward searches_ask(struct forward_client *client, const struct forward_plan *plan);
 void searches_take(struct forward_client *client, const struct forward_hole *hole,
                    const struct slice *replies);
-/* True: no index has a home key, so a search does not depend on the home. */
-bool searches_spare_home(const struct forward_shard *own, const struct command *command);
+/* Returns `use`, a set of enum home_use, without what is due only to indexes that have no home keys. */
+unsigned searches_spare_home(const struct forward_shard *own, const struct session *session,
+                             const struct forward_call *call, unsigned use);
 
 /* ---- code.c ---- */
 void code_changed(struct shard *shard, enum source_kind kind, uint64_t id);

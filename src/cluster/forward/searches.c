@@ -44,8 +44,22 @@ void searches_take(struct forward_client *client, const struct forward_hole *hol
     }
 }
 
-bool searches_spare_home(const struct forward_shard *own, const struct command *command)
+static bool lists_home_keys(const struct forward_shard *own, const struct session_queued *queued)
 {
-    return command->flags & COMMAND_SEARCHES &&
-           atomic_load(&shard_node(own->shard)->search.spared_digest) == own->home_keys->digest;
+    return home_use_of_call(own->home_keys, queued->command, queued->argv, queued->argc) & HOME_LISTED &&
+           !home_is_spared(own->shard, own->home_keys, queued->command, queued->argv);
+}
+
+unsigned searches_spare_home(const struct forward_shard *own, const struct session *session,
+                             const struct forward_call *call, unsigned use)
+{
+    const struct session_multi *multi = &session->multi;
+    if (!session->in_multi)
+        return home_is_spared(own->shard, own->home_keys, call->command, call->argv) ? 0 : use;
+    for (const struct session_queued *queued = multi->items; queued < multi->items + multi->count; queued++) {
+        const bool changes_indexes =
+            searches_use_parts(queued->command) && queued->command->flags & COMMAND_WRITE;
+        if (changes_indexes || lists_home_keys(own, queued)) return use;
+    }
+    return use & ~(unsigned)HOME_LISTED;
 }

@@ -55,14 +55,16 @@ bool catalog_spares_home(const struct definition *index, const struct home_keys 
     return true;
 }
 
-void catalog_follow_home_keys(struct shard *shard)
+bool catalog_name_spares_home(const struct shard *shard, const struct home_keys *keys, struct slice name)
 {
-    const struct catalog *catalog = catalog_of(shard);
-    const struct home_keys *keys = shard_context(shard)->home_keys;
-    bool spares = keys != NULL;
-    for (size_t i = 0; spares && i < catalog->count; i++)
-        spares = catalog_spares_home(catalog->entries[i], keys);
-    atomic_store(&shard_node(shard)->search.spared_digest, spares ? keys->digest : 0);
+    if (!catalog_is_current(shard)) return false;
+    struct catalog *catalog = catalog_of(shard);
+    if (!catalog) return true;
+    io_mutex_lock(&catalog->lock);
+    const struct definition *index = catalog_resolve(shard, name);
+    const bool spares = !index || catalog_spares_home(index, keys);
+    io_mutex_unlock(&catalog->lock);
+    return spares;
 }
 
 /* ---- changes ---- */
@@ -71,9 +73,12 @@ static struct catalog *open_catalog(struct shard *shard)
 {
     struct node *node = shard_node(shard);
     struct catalog *catalog = catalog_of(shard);
-    if (!catalog) catalog = calloc(1, sizeof *catalog);
-    if (!catalog) return NULL;
-    atomic_store(&node->search.catalog, catalog);
+    if (!catalog) {
+        catalog = calloc(1, sizeof *catalog);
+        if (!catalog) return NULL;
+        io_mutex_init(&catalog->lock);
+        atomic_store(&node->search.catalog, catalog);
+    }
     service_activate_everywhere(node, &search_service);
     KEYSPACE_EACH(partition, node->partitions)
         if (!upkeep_attach(partition, &catalog->flags)) return NULL;
@@ -115,11 +120,12 @@ static void replace_entries(struct shard *shard, struct catalog *catalog, struct
     }
     for (size_t i = 0; i < catalog->count; i++)
         if (catalog->entries[i]->is_dropped) catalog_discard_parts(shard, catalog->entries[i]);
+    io_mutex_lock(&catalog->lock);
     release_all(catalog->entries, catalog->count);
     catalog->entries = entries;
     catalog->count = count;
+    io_mutex_unlock(&catalog->lock);
     atomic_store(&shard_node(shard)->search.indexes, indexes);
-    catalog_follow_home_keys(shard);
     KEYSPACE_EACH(partition, shard_node(shard)->partitions) upkeep_flag(&catalog->flags, partition->index);
 }
 
@@ -144,7 +150,6 @@ bool catalog_update(struct shard *shard)
     const size_t first = script_sources_count_code(sources);
     const size_t count = sources->live.count - first;
     if (LIKELY(catalog_is_current(shard))) return true;
-    atomic_store(&shard_node(shard)->search.spared_digest, 0);
     if ((count || catalog_of(shard)) &&
         !compile_all(shard, count ? sources->live.entries + first : NULL, count))
         return false;

@@ -2,6 +2,7 @@
 #ifndef WEFT_SEARCH_SHARD_INTERNAL_H
 #define WEFT_SEARCH_SHARD_INTERNAL_H
 
+#include "io/mutex.h"
 #include "search/run/run.h"
 #include "search/shard/service.h"
 #include "shard/execute.h"
@@ -18,6 +19,8 @@ struct cursor {
 
 /* The node's indexes and aliases, compiled. Reading it needs one partition, and a change needs all. */
 struct catalog {
+    struct io_mutex
+        lock; /* a change takes it too, so that routing can read the entries without a partition */
     struct definition **entries; /* in the order of their sources: the aliases, then the indexes */
     size_t count;
     struct upkeep_flags flags, stalled; /* the latter lack memory, and are flagged again by the next tick */
@@ -52,7 +55,8 @@ struct definition *catalog_find(const struct shard *shard, struct slice name, bo
 struct definition *catalog_resolve(const struct shard *shard, struct slice name); /* an index or an alias */
 void catalog_discard_parts(struct shard *shard, const struct definition *index); /* all partitions are held */
 bool catalog_spares_home(const struct definition *index, const struct home_keys *keys);
-void catalog_follow_home_keys(struct shard *shard); /* a partition is held */
+/* The same by a name or alias, without a partition. An index that does not exist has no home keys. */
+bool catalog_name_spares_home(const struct shard *shard, const struct home_keys *keys, struct slice name);
 void catalog_free(struct node *node);
 
 /* ---- queries.c ---- */

@@ -92,7 +92,6 @@ static void tick(struct shard *shard)
     struct partition *first = shard_node(shard)->partitions[0];
     if (!catalog || !take_try(shard, first)) return;
     cursors_expire(shard);
-    if (catalog_is_current(shard)) catalog_follow_home_keys(shard);
     take_leave(shard, first);
     for (unsigned word = 0; word < ARRAY_LEN(catalog->flags.words); word++)
         atomic_fetch_or(&catalog->flags.words[word], atomic_exchange(&catalog->stalled.words[word], 0));
@@ -120,6 +119,7 @@ const struct service search_service = {
     .free_node = catalog_free,
     .sources_changed = take_sources,
     .prepare = queries_prepare,
+    .spares_home = catalog_name_spares_home,
     .due_us = due_us,
     .background = background,
     .tick = tick,
