@@ -132,68 +132,6 @@ static bool alter(struct command_context *ctx, struct search_error *error)
 
 /* ---- FT.DROPINDEX ---- */
 
-static void delete_document(struct command_context *ctx, struct partition *partition, struct slice name)
-{
-    struct entry entry;
-    const struct key key = {.name = name, .hash = key_hash(ctx->env, name)};
-    if (!entry_find(&entry, partition, &key)) return;
-    entry_notify(&entry, CONFIG_EVENT_GENERIC, "del");
-    mutate_key_delete(&entry, RECORD_DELETED);
-}
-
-/* Each deletion changes the part, so the keys are listed first. */
-static bool delete_part(struct command_context *ctx, const struct index_part *part, struct buffer *keys)
-{
-    struct partition *partition = part->memory.partition;
-    struct search_value key;
-    buffer_clear(keys);
-    for (uint32_t number = 0; number < part->segment_count; number++) {
-        const struct segment *segment = part->segments[number];
-        for (uint32_t doc = 0; segment && doc < segment->top; doc++)
-            if (segment->indexed[doc / 64] >> doc % 64 & 1)
-                hit_write_value(keys, (struct search_value){
-                                          SEARCH_STRING, .string = record_key(segment->slots[doc].record)});
-    }
-    for (struct slice rest = {keys->begin, buffer_len(keys)}; !keys->failed && hit_read_value(&rest, &key);)
-        delete_document(ctx, partition, key.string);
-    memory_account(ctx->shard, partition);
-    return !keys->failed;
-}
-
-static bool may_write_documents(const struct command_context *ctx, const struct definition *index,
-                                struct search_error *error)
-{
-    const struct session *session = ctx->session;
-    for (size_t i = 0; session->flags & SESSION_RESTRICTED && i < index->schema.prefix_count; i++)
-        if (!acl_may_write_prefix(session->user, 0, index->schema.prefixes[i]))
-            return search_fail(
-                error,
-                "NOPERM The user may not delete all keys that begin with '%.*s', which the index covers",
-                SEARCH_SHOWN(index->schema.prefixes[i]));
-    return true;
-}
-
-static bool delete_documents(struct command_context *ctx, const struct definition *index,
-                             struct search_error *error)
-{
-    struct upkeep_step step = {&search_state(ctx->shard)->tools, INT64_MAX, true};
-    struct buffer keys = {0};
-    bool works = true;
-    if (index->problem.text[0])
-        return search_fail(error, "%s, so the index's documents are unknown. Drop it without DD",
-                           index->problem.text);
-    if (!may_write_documents(ctx, index, error) || !queries_check_coverage(ctx, index, error)) return false;
-    KEYSPACE_EACH(partition, ctx->partitions) {
-        struct index_part *part;
-        if (!works || !command_changes(ctx, partition)) continue;
-        works =
-            upkeep_update(keyspace_open(ctx->partitions, partition), index, &step, &part) == UPKEEP_DONE &&
-            delete_part(ctx, part, &keys);
-    }
-    buffer_free(&keys);
-    return works || search_fail(error, "OOM Only some of the documents were deleted. Repeat the command");
-}
-
 /* The holders have deleted the documents. */
 static bool check_holders(const struct relay_answers *answers, struct search_error *error)
 {
@@ -214,7 +152,7 @@ static bool drop(struct command_context *ctx, struct search_error *error)
     if (is_lenient(ctx) && !catalog_resolve(ctx->shard, ctx->argv[1])) return true;
     const struct definition *index = find_index(ctx, ctx->argv[1], error);
     if (!index || (deletes && !(answers->were_asked ? check_holders(answers, error)
-                                                    : delete_documents(ctx, index, error))))
+                                                    : deletion_finish(ctx, index, error))))
         return false;
     if (queries_is_part(ctx)) return true;
     for (size_t i = 0; i < catalog->count && catalog->entries[i]->is_alias; i++)
@@ -248,6 +186,35 @@ static bool delete_alias(struct command_context *ctx, struct search_error *error
     if (!alias) return is_lenient(ctx) || search_fail(error, "Alias does not exist");
     const struct definition *index = catalog_find(ctx->shard, alias->target, false);
     return (!index || queries_may_read(ctx, index, error)) && erase(ctx, alias, error);
+}
+
+/* ---- locks ---- */
+
+static bool only_reads(const struct command_context *ctx)
+{
+    return !(ctx->command->flags & COMMAND_WRITE) || (ctx->command->handler == cmd_ft_create && !ctx->obeys &&
+                                                      catalog_find(ctx->shard, ctx->argv[1], false));
+}
+
+/* NULL: it has no documents to delete here, or will be refused. */
+static struct definition *find_index_to_empty(const struct command_context *ctx)
+{
+    if (!command_drops_documents(ctx->command, ctx->argv, ctx->argc) || ctx->has_old_members ||
+        relay_answers(ctx->session)->were_asked)
+        return NULL;
+    return catalog_resolve(ctx->shard, ctx->argv[1]);
+}
+
+bool definitions_prepare(struct command_context *ctx)
+{
+    const bool holds_all = bitmap_covers(*ctx->held, bitmap_all());
+    if (holds_all ? catalog_update(ctx->shard) : catalog_is_current(ctx->shard)) {
+        if (only_reads(ctx)) return true;
+        struct definition *index = find_index_to_empty(ctx);
+        if (index && !deletion_advance(ctx, index)) return false;
+    }
+    if (!holds_all) ctx->session->also = bitmap_all();
+    return holds_all;
 }
 
 /* ---- the handlers ---- */

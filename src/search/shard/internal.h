@@ -59,6 +59,19 @@ bool catalog_spares_home(const struct definition *index, const struct home_keys 
 bool catalog_name_spares_home(const struct shard *shard, const struct home_keys *keys, struct slice name);
 void catalog_free(struct node *node);
 
+/* ---- definitions.c ---- */
+
+/* service.prepare for all commands but queries. One that changes nothing runs with partition 0 alone. */
+bool definitions_prepare(struct command_context *ctx);
+
+/* ---- deletion.c ---- */
+
+/* Deletes some documents in the partitions that are held. False: it goes on with those in session.also.
+ * True: it needs all partitions, or if it has them, the handler follows. */
+bool deletion_advance(struct command_context *ctx, struct definition *index);
+/* For the handler, with all partitions. Without a job it deletes all documents now. */
+bool deletion_finish(struct command_context *ctx, const struct definition *index, struct search_error *error);
+
 /* ---- queries.c ---- */
 
 bool queries_prepare(struct command_context *ctx);

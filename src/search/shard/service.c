@@ -102,6 +102,11 @@ static void take_sources(struct shard *shard, enum source_kind kind, uint64_t id
     if (kind == SOURCE_LIBRARY && !is_loading(shard)) catalog_update(shard);
 }
 
+static bool prepare(struct command_context *ctx)
+{
+    return ctx->command->flags & COMMAND_SEARCHES ? queries_prepare(ctx) : definitions_prepare(ctx);
+}
+
 static void start(struct shard *shard)
 {
     if (shard_index(shard) == 0) service_set_active(shard, &search_service, true);
@@ -118,7 +123,7 @@ const struct service search_service = {
     .stop = stop,
     .free_node = catalog_free,
     .sources_changed = take_sources,
-    .prepare = queries_prepare,
+    .prepare = prepare,
     .spares_home = catalog_name_spares_home,
     .due_us = due_us,
     .background = background,
