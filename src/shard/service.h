@@ -62,7 +62,7 @@ struct service {
     /* The entries above `id` are new (script/libraries.h). All partitions are held. */
     void (*sources_changed)(struct shard *shard, enum source_kind kind, uint64_t id);
     /* Before the handler of a request with COMMAND_SEARCHES, with its locks. False: it has a session.job, and
-     * is prepared again after that. */
+     * is prepared again after that. The other search commands: see lock_for_index() in dispatch/lock.c. */
     bool (*prepare)(struct command_context *ctx);
     /* True: no key of the index with this name or alias can match these patterns. It needs no lock. */
     bool (*spares_home)(const struct shard *shard, const struct home_keys *keys, struct slice index);

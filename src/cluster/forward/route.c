@@ -244,6 +244,7 @@ static enum service_forward send_away(struct forward_shard *own, struct forward_
     const char *error =
         writes_here_too(own, plan) ? dispatch_admission_error(own->shard, call->command) : NULL;
     if (error) return reject(own, session, call, error);
+    session_end_job(session); /* of slices that have run here */
     const enum service_forward obstacle = check_way(own, client, call, plan->nodes);
     if (obstacle != SERVICE_RUNS_HERE) return obstacle;
     if (plan->parks && awaits_probe(own, client, plan->node))
@@ -422,7 +423,8 @@ static enum service_forward route_keyless(struct forward_shard *own, struct forw
     if (handler == cmd_waitaof && client->write_count) return writes_wait(own, client, call);
     /* INFO, SAVE and DEBUG see the connection's own writes. */
     const bool sees_keys =
-        call->command->route == COMMAND_ROUTE_ALL || call->command->route == COMMAND_ROUTE_SCATTER;
+        (call->command->route == COMMAND_ROUTE_ALL && !searches_use_parts(call->command)) ||
+        call->command->route == COMMAND_ROUTE_SCATTER;
     if (sees_keys && home_routes_lacks_write(own, client->session) &&
         !forward_is_stuck(own, client, SESSION_WAITS_CATCH_UP))
         return forward_retry(own, client->session, SESSION_WAITS_CATCH_UP);

@@ -95,6 +95,8 @@ static inline void finish(struct session *session)
     session->phase = SESSION_NEW;
     session->gathers_since_us = 0;
     session->messages.need_log = false;
+    session->also = (struct bitmap256){0};
+    session_end_job(session);
     if (LIKELY(!session->relay)) return;
     session->relay->is_restarted = false;
     session->relay->replica_generation = 0;

@@ -183,6 +183,28 @@ enum stage lock_for_session(struct shard *shard, struct session *session, const 
     return waits ? STAGE_WAITS : STAGE_DONE;
 }
 
+/* The search commands other than queries begin with partition 0, which is enough to read the definitions.
+ * Their service may do a slice of work, and name other partitions in session.also. The command then passes
+ * all stages again, so a pause, a full backlog or a new home applies to each slice. Its job stays. */
+static __attribute__((noinline)) enum stage lock_for_index(struct shard *shard, struct session *session,
+                                                           const struct request *request,
+                                                           const struct slice *argv)
+{
+    struct bitmap256 wanted = {0};
+    if (!session->job) bitmap_add(&wanted, 0);
+    if (!wait_take(shard, session, &wanted)) return STAGE_WAITS;
+    if (has_missed_home(shard, session, request, argv)) return route_again(shard, session);
+    if (offer_waits_delay(shard, request)) return STAGE_WAITS;
+    dispatch_context(shard, session, request->command, argv, (int)request->argc);
+    shard->ctx.held = &session->held;
+    const enum stage result = run_prepare(shard, session);
+    if (result == STAGE_PASSED) run_command(shard, session);
+    shard->ctx.held = NULL;
+    if (UNLIKELY(shard->env.has_effects)) wait_unit_ends(shard, &session->held);
+    take_end(shard, session);
+    return result == STAGE_WAITS ? stage_wait(session, &shard->turn_waiters, SESSION_WAITS_TURN) : STAGE_DONE;
+}
+
 static enum stage run_confined(struct shard *shard, struct session *session, const struct request *request,
                                const struct slice *argv)
 {
@@ -246,8 +268,11 @@ enum stage lock_request(struct shard *shard, struct session *session, const stru
         if (UNLIKELY(command->handler == cmd_migrate)) return lock_for_migrate(shard, session, request, argv);
         return lock_several(shard, session, request, argv);
     case COMMAND_ROUTE_SCAN:
-    case COMMAND_ROUTE_CHANNELS:
-    case COMMAND_ROUTE_ALL: return lock_several(shard, session, request, argv);
+    case COMMAND_ROUTE_CHANNELS: return lock_several(shard, session, request, argv);
+    case COMMAND_ROUTE_ALL:
+        if (command->categories & COMMAND_CATEGORY_SEARCH && !(command->flags & COMMAND_SEARCHES))
+            return lock_for_index(shard, session, request, argv);
+        return lock_several(shard, session, request, argv);
     case COMMAND_ROUTE_SCATTER: return run_scatter(shard, session, request, argv);
     case COMMAND_ROUTE_SCRIPT: {
         const enum stage result = lock_for_script(shard, session, request, argv);

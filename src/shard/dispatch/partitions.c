@@ -64,8 +64,8 @@ void dispatch_partitions(const struct shard *shard, const struct session *sessio
         break;
     case COMMAND_ROUTE_CHANNEL: bitmap_add(out, partition_of_key(argv[1])); break;
     case COMMAND_ROUTE_CHANNELS: channel_partitions(session, command, argv, argc, out); break;
-    case COMMAND_ROUTE_SCRIPT:
-    case COMMAND_ROUTE_ALL: *out = bitmap_all(); break;
+    case COMMAND_ROUTE_SCRIPT: *out = bitmap_all(); break;
+    case COMMAND_ROUTE_ALL: *out = shard->ctx.held ? *shard->ctx.held : bitmap_all(); break; /* a slice */
     case COMMAND_ROUTE_SCAN: scan_partitions(shard, session->db, argv, argc, out); break;
     default: break;
     }

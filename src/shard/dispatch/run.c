@@ -86,6 +86,38 @@ void run_command(struct shard *shard, struct session *session)
     run_command_as(shard, session, false);
 }
 
+static enum stage prepare_write(struct shard *shard, struct session *session)
+{
+    struct command_context *ctx = &shard->ctx;
+    if (!hooks_reserve(shard, session, ctx))
+        return answer_reject(shard, session, ctx->command, "OOM There is no memory to record the change");
+    const bool is_unit = shard->env.record_unit_end != NULL;
+    const bool is_tracking = detour_is_tracking(shard, session);
+    if (detour_is_paused(shard, session) || detour_keeps_expired(shard, session))
+        shard->env.expired_stay = shard->modes & SHARD_LOADING;
+    if (is_tracking) tracking_before_handler(shard, session);
+    if (is_unit) mutate_unit_begin(&shard->env);
+    meter_start(shard);
+    const bool is_ready = hooks_prepare(ctx);
+    meter_stop(shard, &shard->command_stats[ctx->command->id]);
+    memory_tell_changes(shard);
+    if (is_unit) mutate_unit_end(&shard->env);
+    if (is_tracking) tracking_after_handler(shard, session, ctx);
+    return is_ready ? STAGE_PASSED : STAGE_WAITS;
+}
+
+enum stage run_prepare(struct shard *shard, struct session *session)
+{
+    struct command_context *ctx = &shard->ctx;
+    struct home_access access;
+    if (!(ctx->command->flags & COMMAND_WRITE)) return hooks_prepare(ctx) ? STAGE_PASSED : STAGE_WAITS;
+    const char *error = home_access_begin(ctx, session, &access);
+    if (error) return answer_reject(shard, session, ctx->command, error);
+    const enum stage result = prepare_write(shard, session);
+    home_access_end(ctx, &access, &session->home_shown);
+    return result;
+}
+
 void dispatch_count_read(struct shard *shard, const struct command *command, bool has_found_key)
 {
     shard->stats.commands++;

@@ -65,6 +65,9 @@ enum stage lock_for_session(struct shard *shard, struct session *session, const 
 
 /* ---- run.c and run_inline.h ---- */
 void run_command(struct shard *shard, struct session *session); /* the one in shard->ctx */
+/* Calls service.prepare for it, which may write as a handler does. STAGE_WAITS: it needs another turn, and
+ * the caller blocks the session. */
+enum stage run_prepare(struct shard *shard, struct session *session);
 enum stage run_scatter(struct shard *shard, struct session *session, const struct request *request,
                        const struct slice *argv);
 enum stage run_await_reshard(struct shard *shard, struct session *session); /* SESSION_RESHARDS */
