@@ -2,13 +2,15 @@
 """Search in every kind of cluster: through any node, after changes that come from peers, and when cut off."""
 import os
 import random
+import re
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 import search_model as model  # noqa: E402
 from cluster import Cluster  # noqa: E402
 from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
-from homes import homed, others, wait_home  # noqa: E402
+from homes import homed, insist, local_size, others, wait_home  # noqa: E402
+from search_slices import begin_drop, fill  # noqa: E402
 
 suite = Suite('search-cluster')
 PREFIXES = 'k:', 'h:'
@@ -46,6 +48,8 @@ def check_cluster(cluster, node, is_json):
     key = sorted(documents)[2]
     equal((result[b'id'], result[b'extra_attributes'].get(b't', b'').decode()), (key, documents[key].get('t', '')))
     c('SET other 1')
+    for prefix in PREFIXES:
+        model.fill(random, c, prefix + 'more', is_json, 400)  # for several slices
     equal([c('FT.DROPINDEX i DD'), c('DBSIZE'), c('FT._LIST')], [b'OK', 1, []])
     for server in cluster.nodes.values():
         wait_for(lambda server=server: server.info('modules')['search_used_memory_indexes'], '0')
@@ -98,6 +102,64 @@ def a_cluster_client_searches_all_primaries(t):
                 true(any(c.call('HSET', i, 'g', 'a')[0] == ':' for c in conns), 'a node takes it')
             for c in conns:
                 wait_for(lambda c=c: c.call('FT.SEARCH i @g:{a} LIMIT 0 0'), ('*', ((':', 40),)))
+
+
+@suite.test
+def a_holder_deletes_its_documents_in_slices(t):
+    with Cluster(t, 2, ['--cluster-replication-factor', 1, '--shards', 1]) as cluster:
+        c = cluster.nodes[1].conn()
+        c('FT.CREATE i PREFIX 1 k: SCHEMA n NUMERIC')
+        fill(c, 'k:', 8000)
+        fill(c, 'other:', 20)
+        begin_drop(cluster.nodes[2], c, 'i')
+        cluster.call(2, 'CLIENT', 'UNPAUSE')
+        equal([c.read(), c('DBSIZE'), c('FT._LIST')], [('+', b'OK'), 20, []])
+
+
+@suite.test
+def the_home_deletes_in_slices_and_its_successor_finishes(t):
+    with homed(t, 3, '--shards', 1, keys='*') as cluster:
+        home = wait_home(cluster)
+        server = cluster.nodes[others(cluster, home)[0]]
+        c = server.conn()
+        c('FT.CREATE i PREFIX 1 k: SCHEMA n NUMERIC')
+        fill(c, 'k:', 8000)
+        c('SET other 1')
+        left = begin_drop(cluster.nodes[home], c, 'i')
+        wait_for(lambda: local_size(server), left, 'the slices are replicated')
+        cluster.lose(home)
+        equal(c.read()[1].split()[0], b'UNCERTAIN')
+        wait_home(cluster, but=home)
+        equal([insist(server, 'FT.DROPINDEX', 'i', 'DD'), c('KEYS *'), c('FT._LIST')], [b'OK', [b'other'], []])
+
+
+@suite.test
+def only_an_index_with_home_keys_depends_on_the_home(t):
+    with homed(t, 3) as cluster:
+        home = wait_home(cluster)
+        node = others(cluster, home)[0]
+        c = cluster.nodes[node].conn()
+        for command in ('FT.CREATE h PREFIX 1 h: SCHEMA n NUMERIC', 'FT.CREATE k PREFIX 1 k: SCHEMA n NUMERIC',
+                        'FT.ALIASADD alias k', 'HSET k:1 n 1', 'HSET h:1 n 1'):
+            c(command)
+        equal(c('FT.SEARCH h * NOCONTENT'), [1, b'h:1'])
+        cluster.settle()
+        # A former home that is cut off with an uncommitted write cannot list its home keys.
+        c, writer = cluster.nodes[home].conn(), cluster.nodes[home].conn()
+        wait_for(lambda: c.call('FT.SEARCH alias * LIMIT 0 0'), ('*', ((':', 1),)))
+        cluster.network.isolate(home)
+        writer.send([('HSET', 'h:2', 'n', 2)])
+        wait_for(lambda: cluster.info(home)['cluster_home'], lambda named: int(named) != home)
+        for name in 'k', 'alias':
+            equal(c('FT.SEARCH', name, '*', 'NOCONTENT'), [1, b'k:1'])
+        equal([c('MULTI'), c('FT.AGGREGATE k * LOAD 1 @n'), c('EXEC')][2], [[1, [b'n', b'1']]])
+        equal(c.call('FT.CREATE h PREFIX 1 h: SCHEMA n NUMERIC'), ('-', b'Index already exists'))
+        equal(c.call('FT.INFO unknown'), ('-', b'Unknown index name'))
+        c('FT.ALIASUPDATE alias h')
+        reader = cluster.nodes[home].conn()
+        reader.send([('FT.SEARCH', 'alias', '*')])
+        wait_for(lambda: c('CLIENT LIST'), lambda lines: re.search(rb'cmd=ft.search .* wait=home', lines))
+        equal([c('FT.DROPINDEX k DD'), c('EXISTS k:1')], [b'OK', 0])
 
 
 @suite.test

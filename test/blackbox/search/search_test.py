@@ -8,6 +8,7 @@ import threading
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 import masters  # noqa: E402
 import search_model as model  # noqa: E402
+from search_slices import begin_drop, fill  # noqa: E402
 from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 from peaks import check_peak, save  # noqa: E402
 from resp import encode  # noqa: E402
@@ -219,6 +220,111 @@ def definitions_are_stored_exported_and_replicated(t):
     for each in server, early, late:
         check(each, ('-', b'alias: no such index'))
         equal(each.conn()('DBSIZE'), 0)
+
+
+@suite.test
+def documents_are_deleted_in_slices_between_other_commands(t):
+    for prefix in 'k:', 'k:{one}':
+        server = t.start(['--appendonly', 'yes'], shards=1)
+        replica, c, dropper = t.start(['--replicaof', '127.0.0.1', server.port]), server.conn(), server.conn()
+        wait_for(lambda replica=replica: replica.info('replication')['master_link_status'], 'up')
+        c(TAGS)
+        fill(c, prefix, 8000)
+        left = begin_drop(server, dropper, 'i')
+        equal([c('FT.SEARCH i * LIMIT 0 0'), c('DBSIZE')], [[left], left], 'it obeys the pause')
+        wait_for(lambda replica=replica: replica.conn()('DBSIZE'), left)
+        first, second, third = c('FT.SEARCH i * NOCONTENT LIMIT 0 3')[1:]
+        c.pipeline([('CLIENT', 'UNPAUSE'), ('MULTI',), ('SET', first, 'text'), ('HSET', second, 'n', 'no number'),
+                    ('RENAME', third, 'moved'), ('EXEC',)])
+        equal(dropper.read(), ('+', b'OK'))
+        server.restart()
+        for each in server, replica:
+            with each.conn() as conn:
+                wait_for(lambda conn=conn: conn.pipeline([('FT._LIST',), ('DBSIZE',)]), [('*', ()), (':', 3)])
+                equal(conn('EXISTS', first, second, 'moved'), 3, 'what has left the index stays')
+
+
+@suite.test
+def a_deletion_that_ends_early_can_be_repeated(t):
+    server = t.start(['--appendonly', 'yes', '--appendfsync', 'always'], shards=1)
+    c, dropper = server.conn(), server.conn()
+    c(TAGS)
+    fill(c, 'k:', 8000)
+    client_id = dropper('CLIENT ID')
+    left = begin_drop(server, dropper, 'i')
+    equal([c('CLIENT', 'KILL', 'ID', client_id), c('CLIENT UNPAUSE'), c('FT.SEARCH i * LIMIT 0 0')], [1, b'OK', [left]])
+    begin_drop(server, server.conn(), 'i')
+    left = c('DBSIZE')
+    server.kill()
+    server.start()
+    c = server.conn()
+    equal(c('FT.SEARCH i * LIMIT 0 0'), [left])
+    equal([c('FT.DROPINDEX i DD'), c('DBSIZE'), c('FT._LIST')], [b'OK', 0, []])
+    c(TAGS)
+    fill(c, 'k:', 2000)
+    with server.conn() as leaver:
+        leaver.send([('FT.DROPINDEX', 'i', 'DD')])
+    wait_for(lambda: [c('FT._LIST'), c('DBSIZE')], [[], 0], 'it outlasts a client that only leaves')
+
+
+@suite.test
+def a_deletion_spares_a_new_index_of_the_same_name(t):
+    server = t.start([], shards=1)
+    c, dropper = server.conn(), server.conn()
+    c(TAGS)
+    fill(c, 'k:', 8000)
+    begin_drop(server, dropper, 'i')
+    c.pipeline([line.split() for line in ('CLIENT UNPAUSE', 'MULTI', 'FT.DROPINDEX i', 'HSET new:1 g a',
+                                          'FT.CREATE i PREFIX 1 new: SCHEMA g TAG', 'EXEC')])
+    true(dropper.read()[1].startswith(b'ERR The index was changed or replaced'), 'it fails')
+    equal(keys(c, '*'), 'new:1')
+    fill(c, 'new:', 2000)
+    equal([c('MULTI'), c('FT.DROPINDEX i DD'), c('KEYS new:*'), c('EXEC')][3], [b'OK', []], 'there it is atomic')
+
+
+@suite.test
+def a_deletion_ends_beside_writers(t):
+    """Each script adds more documents to one partition than a slice would delete."""
+    def write(name):
+        with server.conn() as writer:
+            while not done.is_set() and written[name] < 1000:
+                writer('EVAL', script, 0, name)
+                written[name] += 1
+
+    script = ("local n = redis.call('HINCRBY', ARGV[1], 'n', 1) "
+              "for i = 1, 500 do redis.call('HSET', 'k:{one}' .. ARGV[1] .. n * 1000 + i, 'n', 1) end")
+    server, done, written = t.start([]), threading.Event(), {'a': 0, 'b': 0}
+    c = server.conn()
+    c(TAGS)
+    fill(c, 'k:{one}old', 8000)
+    threads = [threading.Thread(target=write, args=(name,)) for name in written]
+    for thread in threads:
+        thread.start()
+    try:
+        wait_until(lambda: all(written.values()), 60, 'they write')
+        equal(c('FT.DROPINDEX i DD'), b'OK')
+        true(max(written.values()) < 1000, 'it has ended before the writers')
+    finally:
+        done.set()
+        for thread in threads:
+            thread.join()
+    equal((c('KEYS k:{one}old*'), {name: int(c('HGET', name, 'n')) for name in written}), ([], written))
+
+
+@suite.test
+def a_duplicate_definition_is_refused_while_a_partition_is_locked(t):
+    def overtakes():
+        """A large COPY keeps its locks from one iteration to the next. False: it began late, or ended early."""
+        copier.send([('COPY', 'large', 'copy', 'REPLACE')])
+        before, *replies, after = c.pipeline([('CLIENT', 'LIST'), TAGS.split(), ('FT._LIST',), ('CLIENT', 'LIST')])
+        equal((replies, copier.read()), ([('-', b'Index already exists'), ('*', (('$', b'i'),))], (':', 1)))
+        return b'wait=yield' in before[1] and b'wait=yield' in after[1]
+
+    server = t.start([], shards=1)
+    c, copier = server.conn(), server.conn()
+    c(TAGS)
+    c('EVAL', "for i = 1, 100000 do redis.call('HSET', 'large', i, i) end", 0)
+    wait_until(overtakes, 60, 'it is refused during the COPY')
 
 
 @suite.test
