@@ -138,17 +138,16 @@ const PARTS = {
         await row('items').getByRole('link', { name: 'x[1]' }).click();
         await shows(/^x\[1\]2\s+hash$/, '.names');
 
-        let release; // FT.INFO waits while an index is built
-        const built = new Promise((done) => { release = done; });
-        await page.route('**/api/run', async (route) => route.continue(void (route.request().postData().includes('FT.INFO') && await built)));
-        await go('search');
-        await state('items', /^building/);
-        release();
-        await state('items', /^ready/);
-        await page.unroute('**/api/run');
         assert.match(cli('CONFIG SET maxmemory 1\nFT.SEARCH items tea'), /OOM/); // the first query of a text builds the index anew
         await go('search');
         await state('items', /^out of memory\s+\d.* built/);
+        await page.route('**/api/run', async (route) => { // the same reply, as of a node that has room
+            const response = await route.fetch();
+            await route.fulfill({ response, body: (await response.text()).replace('+OOM failure', '+OK') });
+        });
+        await go('search');
+        await state('items', /^building\s+\d.* built/);
+        await page.unrouteAll({ behavior: 'wait' });
         cli('CONFIG SET maxmemory 0');
 
         await row('items').getByRole('link', { name: 'Query' }).click();

@@ -1,14 +1,11 @@
-// The search indexes. FT.INFO waits while its index is built, so it has a request of its own, and the page waits
-// for that only briefly.
-import { call, converse } from './api.js';
+// The search indexes.
+import { call } from './api.js';
 import { ask, badge, button, bytes, explain, h, input, note, route, table } from './dom.js';
-import { plain } from './resp.js';
+import { Refusal } from './resp.js';
 import { beginsWith, escaped, percent, size, unescaped, whole } from './text.js';
 
 const SHOWN = 100, LISTED = 6; // indexes; prefixes or fields of one
-const REPLY_MS = 1000;
 
-const sleep = (ms) => new Promise((done) => setTimeout(done, ms));
 const some = (list, item) => [list.slice(0, LISTED).map((each) => h('div', item(each))),
     list.length > LISTED && h('small', `and ${list.length - LISTED} more`)];
 const prefixLink = (prefix) => h('a', { href: route('browse', { match: escaped(beginsWith(prefix)) }) },
@@ -22,12 +19,12 @@ const showSchema = (info) => ask({ title: 'Schema', text: [h('p', bytes(info.ind
     table('Fields', [['Field', (f) => bytes(f.attribute)], ['Source', (f) => bytes(f.identifier)],
         ['Type', (f) => [f.type, h('small', options(f))]]], info.attributes)] });
 
-function state({ info, refusal, isBuilding }) {
-    if (isBuilding) return badge('building', 'notice');
+function state({ info, refusal }) {
     if (refusal) return h('span.note', explain(refusal));
-    if (!info) return badge('unknown');
     if (!info.indexing) return badge('ready', 'good');
-    return [badge('out of memory', 'critical'), h('small', `${percent(Number(info.percent_indexed))} built`)];
+    const lacksRoom = info['Index Errors']['background indexing status'] !== 'OK';
+    return [lacksRoom ? badge('out of memory', 'critical') : badge('building', 'notice'),
+        h('small', `${percent(Number(info.percent_indexed))} built`)];
 }
 
 const described = (content) => ({ info }) => info && content(info);
@@ -46,25 +43,24 @@ const COLUMNS = [
 export default function (page) {
     const find = input({ type: 'search', 'aria-label': 'Find indexes', placeholder: 'Find', 'data-search': true,
         value: page.params.get('find') });
-    const known = new Map(); // by name: {info} or {refusal}
-    let request = null, unanswered = [];
+    const forbidden = new Map(); // refusals by name: repeating a forbidden command would fill ACL LOG
 
-    function describe(names) {
-        // Repeating a forbidden command would fill ACL LOG.
-        unanswered = names.filter((name) => known.get(name)?.refusal?.code !== 'NOPERM');
-        const commands = [...unanswered.map((name) => ['FT.INFO', name]), ['QUIT']];
-        return converse(0, commands, (reply) => {
-            const result = reply.type === '-' ? { refusal: plain(reply) } : { info: plain(reply) };
-            if (unanswered.length) known.set(unanswered.shift(), result); // the last reply is to QUIT
-        }, page.signal).finally(() => { request = null; });
+    async function describe(name) {
+        if (forbidden.has(name)) return { name, refusal: forbidden.get(name) };
+        try {
+            return { name, info: await call('FT.INFO', name) };
+        } catch (refusal) {
+            if (!(refusal instanceof Refusal)) throw refusal;
+            if (refusal.code === 'NOPERM') forbidden.set(name, refusal);
+            return { name, refusal };
+        }
     }
 
     const card = page.card('Indexes', async () => {
         const all = await call('FT._LIST'), wanted = unescaped(find.value);
         const found = all.filter((name) => name.includes(wanted)), names = found.slice(0, SHOWN);
-        for (const name of known.keys()) if (!names.includes(name)) known.delete(name);
-        if (names.length) await Promise.race([request ??= describe(names), sleep(REPLY_MS)]);
-        const rows = names.map((name) => ({ name, ...known.get(name), isBuilding: request && name === unanswered[0] }));
+        for (const name of forbidden.keys()) if (!all.includes(name)) forbidden.delete(name);
+        const rows = await Promise.all(names.map(describe));
         const otherwise = all.length ? 'No matching indexes.' : 'There are no indexes. FT.CREATE defines one.';
         return [table('Indexes', COLUMNS, rows, otherwise),
             found.length > SHOWN && note(`Showing the first ${SHOWN} of ${whole(found.length)} indexes.`),

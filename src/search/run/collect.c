@@ -228,7 +228,7 @@ void run_settle(struct run *run, struct partition *const *partitions, const bool
     bool may_be_stale = run->has_revisited;
     size_t stale = 0;
     CHECK(run->stage == RUN_COLLECT);
-    run->totals = (struct run_totals){0};
+    run->totals = (struct run_totals){.stalled_nodes = run->is_stalled};
     for (unsigned i = 0; i < run->visit_count; i++) {
         if (covered[i]) run->totals.matches += run->visits[i].matches;
         if (covered[i] && run->request.verb == VERB_INFO)

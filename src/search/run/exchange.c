@@ -108,6 +108,7 @@ static bool begin_part(struct run *run)
     run->totals.terms += more.terms;
     run->totals.bytes += more.bytes;
     run->totals.unbuilt_parts += more.unbuilt_parts;
+    run->totals.stalled_nodes += more.stalled_nodes;
     return true;
 }
 

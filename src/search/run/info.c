@@ -125,7 +125,7 @@ void reply_index_info(const struct run *run, size_t cursors, struct reply *reply
     inner = begin_map(name(&map, "Index Errors"));
     reply_integer(name(&inner, "indexing failures"), (int64_t)run->totals.failures);
     reply_status(name(&inner, "background indexing status"),
-                 run->totals.unbuilt_parts ? "OOM failure" : "OK");
+                 run->totals.stalled_nodes ? "OOM failure" : "OK");
     end_map(&inner);
     end_map(&map);
 }

@@ -44,12 +44,13 @@ struct visit {
 struct run_totals {
     uint64_t matches;
     uint64_t documents, failures, terms, bytes; /* for FT.INFO */
-    uint64_t unbuilt_parts;
+    uint64_t unbuilt_parts, stalled_nodes;
 };
 
 struct run {
     uint8_t stage;
-    bool is_part; /* its result goes to another node */
+    bool is_part;    /* its result goes to another node */
+    bool is_stalled; /* there is no room to build the index */
     bool is_merged, has_revisited;
     struct definition *index;
     struct search_arena arena;

@@ -17,6 +17,7 @@
 #include "types/limits.h"
 
 #define FIRST_WORK  (8 * (int64_t)LIMIT(carry_work)) /* with all partitions locked */
+#define INFO_WORK   (32 * FIRST_WORK)                /* enough to build a small index */
 #define ROUNDS_MAX  40
 #define SMALL_BYTES (64U << 10) /* a query that holds no more never waits for others */
 
@@ -103,8 +104,12 @@ static enum upkeep_result visit(struct shard *shard, struct job *job, struct par
         memory_account(shard, partition);
         step->may_build = !headroom_is_exceeded(shard);
     }
-    if (result != UPKEEP_NEEDS_ROOM || !job->lacks_room) return result;
-    if (job->run->request.verb == VERB_INFO) return UPKEEP_DONE;
+    const bool is_stalled = result == UPKEEP_NEEDS_ROOM && job->lacks_room;
+    job->run->is_stalled |= is_stalled;
+    /* FT.INFO reports the progress of a build that it cannot finish. */
+    if (job->run->request.verb == VERB_INFO && (is_stalled || (result == UPKEEP_MORE && step->work <= 0)))
+        return UPKEEP_DONE;
+    if (!is_stalled) return result;
     search_fail(&job->run->error, "OOM The index cannot be built, as used memory > 'maxmemory'");
     run_give_up(job->run);
     return UPKEEP_NO_MEMORY;
@@ -262,7 +267,7 @@ bool queries_prepare(struct command_context *ctx)
     if (!job) return true;
     session->job = &job->base;
     job->may_wait = true;
-    const int64_t work = FIRST_WORK << job->round;
+    const int64_t work = job->run->request.verb == VERB_INFO ? INFO_WORK : FIRST_WORK << job->round;
     job->round += job->round < ROUNDS_MAX;
     const bool was_visiting = is_visiting(job->run);
     const bool is_done = advance(ctx, job, work);

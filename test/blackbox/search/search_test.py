@@ -358,6 +358,20 @@ def a_user_needs_all_keys_of_the_index(t):
 
 
 @suite.test
+def info_does_not_wait_for_a_build(t):
+    """With one shard, the build gets only a few slices between the two commands."""
+    c = t.start([], shards=1).conn()
+    c.pipeline([('HSET', 'k:%d' % i, 'g', i, 'n', i) for i in range(30000)])
+    c.sock.sendall(encode(TAGS.split()) + encode(['FT.INFO', 'i']))
+    equal(c.read(), ('+', b'OK'))
+    words = [value for _, value in c.read()[1]]
+    info = dict(zip(words[::2], words[1::2]))
+    true(info[b'num_docs'] < 30000 and float(info[b'percent_indexed']) < 1, info)
+    equal((info[b'indexing'], info[b'Index Errors'][-1]), (1, ('+', b'OK')))
+    wait_for(lambda: [index_info(c)[name] for name in (b'indexing', b'num_docs')], [0, 30000])
+
+
+@suite.test
 def an_index_counts_towards_maxmemory(t):
     server = t.start(['--maxmemory', '24mb', '--maxmemory-policy', 'allkeys-lru'])
     c = server.conn()
@@ -378,6 +392,7 @@ def an_index_counts_towards_maxmemory(t):
     c('FT.CREATE t SCHEMA g TEXT')
     c('CONFIG SET maxmemory 4mb')
     check_error(c, 'FT.SEARCH t word', 'OOM The index cannot be built')
+    equal((index_info(c, 't')[b'indexing'], index_info(c, 't')[b'Index Errors'][-1]), (1, b'OOM failure'))
     c('CONFIG SET maxmemory 0')
     key = c('RANDOMKEY').decode()
     equal(keys(c, key, 't'), key)
