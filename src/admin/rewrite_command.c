@@ -68,8 +68,8 @@ static bool needs_acl_save(struct io *io, const struct config *config)
     return config->aclfile.len && !users_file_declares_default(io, config);
 }
 
-/* An included file may declare `default`; then it must be compared with that, even as a fresh user, unless its
- * password is a variable's. */
+/* An included file may declare `default`; then it must be compared with that, even as a fresh user, unless
+ * its password is a variable's. */
 static void write_users(const struct rewrite *own, struct slice password, struct buffer *out)
 {
     const struct config *config = &own->config;

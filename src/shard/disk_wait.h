@@ -1,7 +1,7 @@
 /* How an administrator's command waits for the disk without blocking a shard.
  *
- * The command is a scatter (shard.h), and shard 0 does its work. Where that needs the disk, shard 0 leaves its
- * part unanswered, serves other clients, and looks again in each iteration. The client waits as for any
+ * The command is a scatter (shard.h), and shard 0 does its work. Where that needs the disk, shard 0 leaves
+ * its part unanswered, serves other clients, and looks again in each iteration. The client waits as for any
  * scatter: also in a transaction or script, and its session outlasts a closed connection and delays a stop.
  * So the scatter's argument is valid until the work has ended, and each client has at most one wait.
  *

@@ -1,7 +1,7 @@
 /* Scatter: one question to every shard, the answers gathered in shard order. The struct travels by pointer:
- * each shard writes its own part only; who writes the last one knocks at the asker. An answer waits for nothing
- * but the disk (disk_wait.h), so a unit may hold partitions while it asks; a long one is made in slices, one
- * in a turn.
+ * each shard writes its own part only; who writes the last one knocks at the asker. An answer waits for
+ * nothing but the disk (disk_wait.h), so a unit may hold partitions while it asks; a long one is made in
+ * slices, one in a turn.
  *
  * Where it is much work to make the reply of the parts, the asker hands them in to the telemetry actor, which
  * *concludes*. Whoever takes the pointer out of the door again does that: so nobody depends on the actor. */

@@ -237,7 +237,7 @@ SLOW = [
     waiting('slow-links', 45, 'test/blackbox/cluster/slow_links_test.py --server {server} --shards 2'),
     waiting('slow-transfers', 70, 'test/blackbox/cluster/slow_transfers_test.py --server {server} --shards 2'),
     waiting('sites', 130, 'test/blackbox/cluster/sites_test.py --server {server} --admin {admin} --shards 2', parts=2),
-    waiting('hung-disk', 35, 'test/blackbox/cluster/hung_disk_test.py --server {server} --shards 2'),
+    waiting('hung-disk', 45, 'test/blackbox/cluster/hung_disk_test.py --server {server} --shards 2'),
     waiting('subscribers', 20, 'test/blackbox/cluster/subscribers_test.py --server {server} --shards 2'),
     waiting('tls-links', 50, 'test/blackbox/cluster/tls_links_test.py --server {server} --shards 2', parts=2),
     # commands

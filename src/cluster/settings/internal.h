@@ -282,7 +282,8 @@ enum settings_urgency {
     SETTINGS_BEFORE_REPLY, /* unless that was done just now */
     SETTINGS_AT_ONCE,
 };
-/* If there is a need. Beside a write in the background, it is left to a later call. True: a write has begun, and is still running. */
+/* If there is a need. Beside a write in the background, it is left to a later call. True: a write has begun,
+ * and is still running. */
 bool settings_store(struct shard *shard, struct settings *settings, enum settings_urgency urgency);
 
 /* ---- drift.c ---- */

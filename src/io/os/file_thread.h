@@ -1,5 +1,6 @@
-/* A helper thread that runs file operations for the epoll backend, and jobs for io_uring: each blocks, so none may run on an actor's
- * thread. Operations run one after the other, in order; epoll_file.c chooses the helper.
+/* A helper thread that runs file operations for the epoll backend, and jobs for io_uring: each blocks, so
+ * none may run on an actor's thread. Operations run one after the other, in order; epoll_file.c chooses the
+ * helper.
  *
  * Hand-over in both directions is an atomic stack that the other side takes as a whole (and reverses): no
  * locks. The helper sleeps in read() on an eventfd; it calls io_wake() on the owner after each operation. */
