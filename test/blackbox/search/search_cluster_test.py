@@ -2,7 +2,6 @@
 """Search in every kind of cluster: through any node, after changes that come from peers, and when cut off."""
 import os
 import random
-import re
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
@@ -135,12 +134,24 @@ def the_home_deletes_in_slices_and_its_successor_finishes(t):
 
 @suite.test
 def only_an_index_with_home_keys_depends_on_the_home(t):
+    def overtakes():
+        with cluster.nodes[home].conn() as reader, cluster.nodes[home].conn() as c:
+            listing = ('CLIENT', 'LIST', 'ID', reader('CLIENT ID'))
+            reader.send([('FT.SEARCH', 'far', '*')])
+            wait_for(lambda: c(*listing), lambda line: b'cmd=ft.search' in line)
+            for name in 'k', 'alias':
+                equal(c('FT.SEARCH', name, '*', 'NOCONTENT'), [1, b'k:1'])
+            equal([c('MULTI'), c('FT.AGGREGATE k * LOAD 1 @n'), c('EXEC')][2], [[1, [b'n', b'1']]])
+            equal(c.call('FT.CREATE h PREFIX 1 h: SCHEMA n NUMERIC'), ('-', b'Index already exists'))
+            equal(c.call('FT.INFO unknown'), ('-', b'Unknown index name'))
+            return b'wait=home' in c(*listing)
+
     with homed(t, 3) as cluster:
         home = wait_home(cluster)
         node = others(cluster, home)[0]
         c = cluster.nodes[node].conn()
         for command in ('FT.CREATE h PREFIX 1 h: SCHEMA n NUMERIC', 'FT.CREATE k PREFIX 1 k: SCHEMA n NUMERIC',
-                        'FT.ALIASADD alias k', 'HSET k:1 n 1', 'HSET h:1 n 1'):
+                        'FT.ALIASADD far h', 'FT.ALIASADD alias k', 'HSET k:1 n 1', 'HSET h:1 n 1'):
             c(command)
         equal(c('FT.SEARCH h * NOCONTENT'), [1, b'h:1'])
         cluster.settle()
@@ -150,15 +161,7 @@ def only_an_index_with_home_keys_depends_on_the_home(t):
         cluster.network.isolate(home)
         writer.send([('HSET', 'h:2', 'n', 2)])
         wait_for(lambda: cluster.info(home)['cluster_home'], lambda named: int(named) != home)
-        for name in 'k', 'alias':
-            equal(c('FT.SEARCH', name, '*', 'NOCONTENT'), [1, b'k:1'])
-        equal([c('MULTI'), c('FT.AGGREGATE k * LOAD 1 @n'), c('EXEC')][2], [[1, [b'n', b'1']]])
-        equal(c.call('FT.CREATE h PREFIX 1 h: SCHEMA n NUMERIC'), ('-', b'Index already exists'))
-        equal(c.call('FT.INFO unknown'), ('-', b'Unknown index name'))
-        c('FT.ALIASUPDATE alias h')
-        reader = cluster.nodes[home].conn()
-        reader.send([('FT.SEARCH', 'alias', '*')])
-        wait_for(lambda: c('CLIENT LIST'), lambda lines: re.search(rb'cmd=ft.search .* wait=home', lines))
+        wait_until(overtakes, 60, 'they are answered while a query of the other index waits')
         equal([c('FT.DROPINDEX k DD'), c('EXISTS k:1')], [b'OK', 0])
 
 
