@@ -107,8 +107,6 @@ bool cluster_change_timeline(struct cluster_thread *t, uint64_t timeline, bool m
     change->write.done = end_change;
     if (!cluster_find_directory(t, change->directory))
         end_change(t, 0);
-    else if (!io_loop_is_shared(t->io))
-        end_change(t, write_timeline(t->io, &change->write.job));
     else
         state_write_begin(t, &change->write);
     if (cluster_is_between_timelines(t)) end_links(t);

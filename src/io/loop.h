@@ -31,8 +31,6 @@ typedef int64_t io_loop_iteration(void *context, int64_t until_us);
  * thread. All guests must have left before io_destroy(). NULL with *error = -errno. */
 struct io *io_create_shared(struct io_world *world, int *error);
 
-bool io_loop_is_shared(const struct io *io); /* is it from there? */
-
 /* The loop's own thread. Returns when an iteration has ended the loop. */
 void io_loop_run(struct io *io, io_loop_iteration *iterate, void *context);
 

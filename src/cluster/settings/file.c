@@ -11,7 +11,6 @@
 #include <stdio.h>
 
 #include "base/crc.h"
-#include "io/loop.h"
 #include "persist/shard/persist.h"
 
 #define FORMAT        1
@@ -150,10 +149,8 @@ static void begin_write(struct shard *shard, struct settings *settings, bool blo
 
 static bool may_block(struct shard *shard, enum settings_urgency urgency)
 {
-    const struct node *node = shard_node(shard);
-    if (!peers_state(shard)->has_served) return true;
-    return urgency != SETTINGS_IN_BACKGROUND &&
-           (atomic_load(&node->stop) || !io_loop_is_shared(node->cluster->io));
+    return !peers_state(shard)->has_served ||
+           (urgency != SETTINGS_IN_BACKGROUND && atomic_load(&shard_node(shard)->stop));
 }
 
 bool settings_store(struct shard *shard, struct settings *settings, enum settings_urgency urgency)

@@ -85,11 +85,6 @@ void io_loop_reserve(struct io *io)
     atomic_store(&loop->takes_guests, false);
 }
 
-bool io_loop_is_shared(const struct io *io)
-{
-    return io->loop != NULL;
-}
-
 bool io_loop_may_block(struct io *io)
 {
     if (!io->loop || !io->loop->is_on_guest) return true;
