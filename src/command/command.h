@@ -92,7 +92,7 @@ struct command_context {
     bool waits; /* command_wait() was called; who ran the handler looks and clears it */
     /* The command runs again, for a client that waits: what it had said, and the partitions held now. */
     const struct command_wait *resumes;
-    const struct bitmap256 *held;
+    const struct bitmap256 *held;      /* also of a search command that does not hold all */
     const struct follow_place *places; /* those of a client that pops, one for each key; else NULL */
     struct command_stock *stock; /* not NULL: the XREADGROUP that runs again only counts, and waits on */
     bool has_old_members;        /* some run 0.4.0, whose cursors differ (command/key/scan_cursor.c) */

@@ -23,7 +23,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-
 #define FIRST_CLIENT_IDS                                                                                     \
     (1U << 19)                  /* a member begins with any of so many; 33 million more fit into 31 bits */
 #define DEAF_US     60000000    /* for so long a client that sends no more may leave its replies unread */
