@@ -2,6 +2,7 @@
 """A node goes on while its disk hangs (src/cluster/state_write.h, src/io/spill.h, src/shard/disk_wait.h)."""
 import os
 import pathlib
+import select
 import signal
 import sys
 import time
@@ -194,6 +195,7 @@ def acl_load_waits_for_its_file(t):
     with open(users, 'r+b', buffering=0) as pipe:
         c = begin_waiting(server, ('ACL', 'LOAD'))
         pipe.write(b'user piped on nopass\n')
+        wait_until(lambda: not select.select([pipe], [], [], 0)[0], 60, 'the server has read it')  # or it is lost
     equal((c.read(), sorted(c('ACL', 'USERS'))), (OK, [b'default', b'piped']))
 
 
