@@ -594,6 +594,7 @@ static inline bool searches_use_parts(const struct command *command)
 enum service_forward searches_ask(struct forward_client *client, const struct forward_plan *plan);
 void searches_take(struct forward_client *client, const struct forward_hole *hole,
                    const struct slice *replies);
+bool searches_have_parts(const struct forward_client *client); /* after searches_ask() and its wait */
 /* Returns `use`, a set of enum home_use, without what is due only to indexes that have no home keys. */
 unsigned searches_spare_home(const struct forward_shard *own, const struct session *session,
                              const struct forward_call *call, unsigned use);

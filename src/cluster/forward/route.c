@@ -500,7 +500,11 @@ enum service_forward route_command(struct shard *shard, struct session *session,
         UNLIKELY(session_asks_for_replica(session)) ? replica_reads_find_copy(own, client, &call) : 0;
     if (client->relay.replica_generation || runs_at_once(own, client, &call)) return SERVICE_RUNS_HERE;
     if (client->window && !joins_window(client, &call)) return await_window(session);
-    if (UNLIKELY(client->relay.answers.were_asked) && searches_use_parts(command)) return SERVICE_RUNS_HERE;
+    if (UNLIKELY(client->relay.answers.were_asked) && searches_use_parts(command))
+        return searches_have_parts(client)
+                   ? SERVICE_RUNS_HERE
+                   : reject(own, session, &call,
+                            "UNCERTAIN The client has left, so the holders' replies were dropped");
     if (!client->relay.is_restarted) {
         client->relay.timeout_us = 0;
         buffer_clear(&client->positions);

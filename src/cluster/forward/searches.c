@@ -44,6 +44,12 @@ void searches_take(struct forward_client *client, const struct forward_hole *hol
     }
 }
 
+bool searches_have_parts(const struct forward_client *client)
+{
+    const struct buffer *answers = &client->relay.answers.lines;
+    return buffer_len(answers) || answers->failed;
+}
+
 static bool lists_home_keys(const struct forward_shard *own, const struct session_queued *queued)
 {
     return home_use_of_call(own->home_keys, queued->command, queued->argv, queued->argc) & HOME_LISTED &&
