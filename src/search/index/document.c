@@ -4,22 +4,29 @@
 #include "json/text/parse.h"
 #include "types/hash.h"
 
-/* Fields that have expired can stay for a while, on a replica for long. Returns the number of the others. */
-static uint64_t survey_fields(const struct document *hash, int64_t *earliest_ms)
+struct survey {
+    uint64_t count;      /* of the fields that have not expired */
+    int64_t earliest_ms; /* of their expiry times */
+    int64_t expired_ms;  /* since when all the others have */
+};
+
+/* Fields that have expired can stay for a while, on a replica for long. */
+static struct survey survey_fields(const struct document *hash)
 {
     struct hash_iter iter;
     struct hash_field field;
-    uint64_t count = 0;
-    *earliest_ms = hash_earliest_ms(&hash->entry.value);
-    if (LIKELY(*earliest_ms >= hash->now_ms)) return hash_count(&hash->entry.value);
-    *earliest_ms = INT64_MAX;
+    struct survey survey = {hash_count(&hash->entry.value), hash_earliest_ms(&hash->entry.value), INT64_MIN};
+    if (LIKELY(survey.earliest_ms >= hash->now_ms)) return survey;
+    survey.earliest_ms = INT64_MAX;
     for (hash_iter_begin(&iter, &hash->entry.value); hash_iter_next(&iter, &field);) {
-        if (hash_field_is_due(&field, hash->now_ms)) continue;
-        count++;
-        if (field.deadline_ms != HASH_NO_DEADLINE && field.deadline_ms < *earliest_ms)
-            *earliest_ms = field.deadline_ms;
+        if (hash_field_is_due(&field, hash->now_ms)) {
+            survey.count--;
+            if (field.deadline_ms >= survey.expired_ms) survey.expired_ms = field.deadline_ms + 1;
+        } else if (field.deadline_ms != HASH_NO_DEADLINE && field.deadline_ms < survey.earliest_ms) {
+            survey.earliest_ms = field.deadline_ms;
+        }
     }
-    return count;
+    return survey;
 }
 
 bool document_open(struct document *document, struct partition *partition, struct slice key, bool is_json,
@@ -27,24 +34,30 @@ bool document_open(struct document *document, struct partition *partition, struc
 {
     struct store_env *env = partition->env;
     const bool was_paused = env->expiry_paused;
-    int64_t ignored_ms;
     env->expiry_paused = true;
     const bool exists =
         entry_find(&document->entry, partition, &(struct key){.name = key, .hash = key_hash(env, key)});
     env->expiry_paused = was_paused;
     document->now_ms = now_ms;
+    document->expired_ms = INT64_MIN;
     if (!exists || item_type(document->entry.item) != (is_json ? ITEM_JSON : ITEM_HASH)) return false;
     const int64_t expiry_ms = item_deadline(document->entry.item);
-    if (expiry_ms != ITEM_NO_DEADLINE && (expiry_ms < now_ms || item_is_hidden(document->entry.item)))
+    if (expiry_ms != ITEM_NO_DEADLINE && item_is_hidden(document->entry.item)) return false;
+    if (expiry_ms != ITEM_NO_DEADLINE && expiry_ms < now_ms) {
+        document->expired_ms = expiry_ms + 1;
         return false;
-    return is_json || survey_fields(document, &ignored_ms);
+    }
+    if (is_json) return true;
+    const struct survey survey = survey_fields(document);
+    document->expired_ms = survey.expired_ms;
+    return survey.count;
 }
 
 int64_t document_expiry_ms(const struct document *document)
 {
     const int64_t key_ms = item_deadline(document->entry.item);
-    int64_t field_ms = INT64_MAX;
-    if (item_type(document->entry.item) == ITEM_HASH) survey_fields(document, &field_ms);
+    const int64_t field_ms =
+        item_type(document->entry.item) == ITEM_HASH ? survey_fields(document).earliest_ms : INT64_MAX;
     return key_ms != ITEM_NO_DEADLINE && key_ms < field_ms ? key_ms : field_ms;
 }
 

@@ -9,6 +9,8 @@
 struct document {
     struct entry entry;
     int64_t now_ms;
+    /* From document_open(): before this time the key, or a field, would not have expired; or INT64_MIN. */
+    int64_t expired_ms;
 };
 
 /* The time by which keys and fields count as expired. */

@@ -224,7 +224,8 @@ enum document_result extract_record(const struct extraction *extraction)
 {
     const struct schema *schema = &extraction->index->schema;
     struct buffer *out = &extraction->tools->record;
-    struct reader reader = {.to = extraction, .out = out};
+    struct reader reader = {
+        .to = extraction, .out = out, .result = extraction->document ? DOCUMENT_OK : DOCUMENT_BAD};
     const uint32_t head_len = (uint32_t)sizeof(struct doc_record) + 4U * schema->field_count;
     buffer_clear(out);
     buffer_clear(&extraction->tools->scratch[0]);

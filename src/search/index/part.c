@@ -48,9 +48,14 @@ static void link_slot(const struct index_part *part, uint32_t place)
     *chain = place + 1;
 }
 
+static uint32_t count_records(const struct index_part *part)
+{
+    return part->documents + part->failures + part->expired_keys;
+}
+
 static bool reserve_chains(struct index_part *part)
 {
-    if (part->documents + part->failures < part->chain_count) return true;
+    if (count_records(part) < part->chain_count) return true;
     const uint32_t count = part->chain_count ? 2 * part->chain_count : CHAINS_MIN;
     uint32_t *chains = index_grow(&part->memory, NULL, 0, count * sizeof *chains);
     if (!chains) return false;
@@ -110,6 +115,7 @@ static struct segment *open_segment(struct index_part *part)
         if (!segment) return NULL;
         segment->field_count = part->index->schema.field_count;
         segment->earliest_ms = INT64_MAX;
+        segment->expired_ms = INT64_MIN;
         part->segments[number] = segment;
     }
     if (segment->count < segment->capacity) return segment;
@@ -134,7 +140,8 @@ static bool is_indexed(const struct segment *segment, uint32_t doc)
 static void count_document(struct index_part *part, struct segment *segment, uint32_t doc, int sign)
 {
     const struct schema *schema = &part->index->schema;
-    *(is_indexed(segment, doc) ? &part->documents : &part->failures) += (uint32_t)sign;
+    uint32_t *others = segment->slots[doc].record->has_expired ? &part->expired_keys : &part->failures;
+    *(is_indexed(segment, doc) ? &part->documents : others) += (uint32_t)sign;
     segment->count += (uint32_t)sign;
     for (uint16_t field = 0; field < schema->field_count; field++)
         if (schema->fields[field].kind == FIELD_TEXT)
@@ -145,7 +152,9 @@ static void count_document(struct index_part *part, struct segment *segment, uin
 static void set_expiry(struct index_part *part, uint32_t place, const struct document *document)
 {
     struct segment *segment = part->segments[place >> SEGMENT_BITS];
-    const int64_t expiry_ms = slot_at(part, place)->expiry_ms = document_expiry_ms(document);
+    struct doc_slot *slot = slot_at(part, place);
+    const int64_t expiry_ms = slot->expiry_ms =
+        slot->record->has_expired ? INT64_MAX : document_expiry_ms(document);
     if (expiry_ms < segment->earliest_ms) segment->earliest_ms = expiry_ms;
     if (expiry_ms < part->earliest_ms) part->earliest_ms = expiry_ms;
 }
@@ -168,7 +177,7 @@ void part_remove(struct index_part *part, struct slice key, uint64_t version)
     part->version = segment->version = version;
     if (number < part->first_open) part->first_open = number;
     if (!segment->count) free_segment(part, number);
-    if (!part->documents && !part->failures) free_tables(part);
+    if (!count_records(part)) free_tables(part);
 }
 
 int64_t part_put(struct index_part *part, struct slice key, uint64_t version, struct index_tools *tools)
@@ -176,14 +185,14 @@ int64_t part_put(struct index_part *part, struct slice key, uint64_t version, st
     struct partition *partition = part->memory.partition;
     struct document document;
     part_remove(part, key, version);
-    if (!document_open(&document, partition, key, part->index->schema.is_json,
-                       document_now_ms(partition->env)))
-        return PUT_WORK / 4;
+    const bool exists = document_open(&document, partition, key, part->index->schema.is_json,
+                                      document_now_ms(partition->env));
+    if (!exists && document.expired_ms == INT64_MIN) return PUT_WORK / 4;
     struct segment *segment = reserve_chains(part) ? open_segment(part) : NULL;
     if (!segment) return -1;
     const uint32_t doc = segment->first_free ? segment->first_free - 1 : segment->top;
     const enum document_result result = extract_record(&(struct extraction){
-        part->index, &document, tools, &part->memory, &segment->dictionary, (uint16_t)doc});
+        part->index, exists ? &document : NULL, tools, &part->memory, &segment->dictionary, (uint16_t)doc});
     const size_t len = buffer_len(&tools->record);
     struct doc_record *record =
         result == DOCUMENT_NO_MEMORY ? NULL : index_alloc(&part->memory, len + key.len);
@@ -191,6 +200,10 @@ int64_t part_put(struct index_part *part, struct slice key, uint64_t version, st
     memcpy(record, tools->record.begin, len);
     memcpy((char *)record + len, key.ptr, key.len);
     record->key_len = (uint32_t)key.len;
+    record->has_expired = !exists;
+    record->omits_expired = document.expired_ms != INT64_MIN;
+    if (document.expired_ms > segment->expired_ms) segment->expired_ms = document.expired_ms;
+    if (document.expired_ms > part->expired_ms) part->expired_ms = document.expired_ms;
     if (segment->first_free)
         segment->first_free = segment->slots[doc].next;
     else
@@ -207,8 +220,9 @@ int64_t part_put(struct index_part *part, struct slice key, uint64_t version, st
 bool part_set_expiry(struct index_part *part, const struct document *document, struct slice key)
 {
     const uint32_t *link = find_link(part, key);
+    const struct doc_slot *slot = link ? slot_at(part, *link - 1) : NULL;
     /* If that time has passed, the record may have a field that has expired. */
-    if (!link || slot_at(part, *link - 1)->expiry_ms < document->now_ms) return false;
+    if (!slot || slot->expiry_ms < document->now_ms || slot->record->omits_expired) return false;
     set_expiry(part, *link - 1, document);
     return true;
 }

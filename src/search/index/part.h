@@ -29,10 +29,14 @@
  *     GEO         struct geo_point
  *     VECTOR      codes; of JSON, each is followed by its blob
  *
- * A missing field is empty, and so are all fields of a document that could not be indexed. */
+ * A missing field is empty, and so are all fields of a document that could not be indexed. So are those of a
+ * key that has expired but is not deleted yet: it keeps a record, because the clock may step back. */
 struct doc_record {
-    uint32_t key_len, field_count;
-    uint32_t ends[]; /* of each field, from the record's start; multiples of 4 */
+    uint32_t key_len;
+    uint16_t field_count;
+    bool has_expired;   /* the key, or all its fields */
+    bool omits_expired; /* that, or some fields */
+    uint32_t ends[];    /* of each field, from the record's start; multiples of 4 */
 };
 
 struct doc_slot {
@@ -49,6 +53,7 @@ struct segment {
     struct doc_slot *slots;
     uint32_t capacity, top, count, first_free;
     int64_t earliest_ms; /* no document expires before */
+    int64_t expired_ms;  /* all that its records omit has expired by then */
     uint32_t field_count;
     uint64_t indexed[SEGMENT_WORDS]; /* a bit for each document that has not failed */
     uint64_t tokens[];               /* by field: the words in its documents */
@@ -57,14 +62,14 @@ struct segment {
 struct index_part {
     const struct definition *index; /* NULL: it waits to be freed */
     uint64_t version;
-    int64_t earliest_ms;
-    struct segment **segments; /* some may be NULL */
+    int64_t earliest_ms, expired_ms; /* of its segments */
+    struct segment **segments;       /* some may be NULL */
     uint32_t segment_count;
     uint32_t chain_count;
     bool is_building;
     uint64_t cursor; /* ... in the partition's keys */
     uint32_t *chains;
-    uint32_t documents, failures;
+    uint32_t documents, failures, expired_keys;
     uint32_t first_open; /* the segments before it are full */
     struct index_memory memory;
 };
@@ -116,7 +121,7 @@ int64_t part_free_some(struct index_part *part);
 /* extract.c: where a document's terms go. */
 struct extraction {
     const struct definition *index;
-    const struct document *document;
+    const struct document *document; /* NULL: it has expired */
     struct index_tools *tools;
     struct index_memory *memory;
     struct dictionary *dictionary;

@@ -105,9 +105,10 @@ static void note(const struct entry *entry, enum derived_change change)
         if (change == DERIVED_REMOVED || !has_type)
             part_remove(part, key, ++self->version);
         else
-            needs_mark |= change != DERIVED_TTL ||
-                          !part_set_expiry(
-                              part, &(struct document){*entry, document_now_ms(entry->partition->env)}, key);
+            needs_mark |=
+                change != DERIVED_TTL ||
+                !part_set_expiry(
+                    part, &(struct document){*entry, .now_ms = document_now_ms(entry->partition->env)}, key);
     }
     if (MUTANT(search_skips_mark)) return;
     if (needs_mark) mark(self, key);
@@ -149,6 +150,8 @@ struct index_part *upkeep_find(const struct partition *partition, const struct d
 uint64_t upkeep_version(const struct partition *partition)
 {
     const struct upkeep *self = upkeep_of(partition);
+    EACH_PART(part, self)
+        if (part->expired_ms > document_now_ms(partition->env)) return 0;
     return buffer_len(&self->marks) ? 0 : self->version;
 }
 
@@ -167,6 +170,7 @@ static struct index_part *add_part(struct upkeep *self, const struct definition 
     self->parts[self->part_count] = (struct index_part){.index = index,
                                                         .version = ++self->version,
                                                         .earliest_ms = INT64_MAX,
+                                                        .expired_ms = INT64_MIN,
                                                         .is_building = true,
                                                         .memory.partition = partition};
     return &self->parts[self->part_count++];
@@ -176,6 +180,7 @@ struct scan {
     struct upkeep *upkeep;
     struct index_part *part;
     struct upkeep_step *step;
+    bool is_expiry_paused;
 };
 
 static void put_scanned(void *context, struct entry *entry)
@@ -183,7 +188,20 @@ static void put_scanned(void *context, struct entry *entry)
     const struct scan *scan = context;
     const struct slice key = item_key(entry->item);
     scan->step->work -= SCAN_WORK;
+    entry->partition->env->expiry_paused = scan->is_expiry_paused;
     if (covers(scan->part, key)) put(scan->upkeep, scan->part, key, scan->step);
+    entry->partition->env->expiry_paused = true;
+}
+
+/* It also meets the keys that have expired, since they get a record (part.h). */
+static void scan_some(struct upkeep *self, struct index_part *part, struct upkeep_step *step)
+{
+    struct partition *partition = self->memory.partition;
+    struct scan scan = {self, part, step, partition->env->expiry_paused};
+    partition->env->expiry_paused = true;
+    part->cursor = partition_scan(partition, 0, part->cursor, put_scanned, &scan);
+    partition->env->expiry_paused = scan.is_expiry_paused;
+    step->work -= SCAN_WORK;
 }
 
 static enum upkeep_result build(struct upkeep *self, struct index_part *part, struct upkeep_step *step)
@@ -191,40 +209,42 @@ static enum upkeep_result build(struct upkeep *self, struct index_part *part, st
     struct partition *partition = self->memory.partition;
     flag(self);
     if (!step->may_build && partition_keys(partition, 0)) return UPKEEP_NEEDS_ROOM;
-    do {
-        part->cursor =
-            partition_scan(partition, 0, part->cursor, put_scanned, &(struct scan){self, part, step});
-        step->work -= SCAN_WORK;
-    } while (part->cursor && part->index && step->work > 0);
+    do scan_some(self, part, step);
+    while (part->cursor && part->index && step->work > 0);
     part->is_building = part->cursor != 0;
     return !part->index ? UPKEEP_NO_MEMORY : part->is_building ? UPKEEP_MORE : UPKEEP_DONE;
 }
 
-static void mark_expired_in(struct upkeep *self, struct segment *segment, int64_t now_ms)
+static void mark_outdated_in(struct upkeep *self, struct segment *segment, int64_t now_ms)
 {
+    const bool has_gone_back = segment->expired_ms > now_ms;
     segment->earliest_ms = INT64_MAX;
+    if (has_gone_back) segment->expired_ms = INT64_MIN;
     for (const struct doc_slot *slot = segment->slots; slot < segment->slots + segment->top; slot++) {
         if (!slot->record) continue;
-        if (slot->expiry_ms < now_ms)
+        if (slot->expiry_ms < now_ms || (has_gone_back && slot->record->omits_expired))
             append_mark(self, record_key(slot->record));
         else if (slot->expiry_ms < segment->earliest_ms)
             segment->earliest_ms = slot->expiry_ms;
     }
 }
 
-/* Marks the documents that have expired, or lost a field, and have not been deleted yet. */
-static void mark_expired(struct upkeep *self, struct index_part *part, int64_t now_ms,
-                         struct upkeep_step *step)
+/* Marks the documents that have expired, or lost a field, and have not been deleted yet. Likewise those that
+ * are back, because the clock has gone back. */
+static void mark_outdated(struct upkeep *self, struct index_part *part, int64_t now_ms,
+                          struct upkeep_step *step)
 {
     part->earliest_ms = INT64_MAX;
+    part->expired_ms = INT64_MIN;
     for (uint32_t number = 0; number < part->segment_count; number++) {
         struct segment *segment = part->segments[number];
         if (!segment) continue;
-        if (segment->earliest_ms < now_ms) {
+        if (segment->earliest_ms < now_ms || segment->expired_ms > now_ms) {
             step->work -= segment->top / 4;
-            mark_expired_in(self, segment, now_ms);
+            mark_outdated_in(self, segment, now_ms);
         }
         if (segment->earliest_ms < part->earliest_ms) part->earliest_ms = segment->earliest_ms;
+        if (segment->expired_ms > part->expired_ms) part->expired_ms = segment->expired_ms;
     }
     if (self->marks.failed) discard_all(self);
     if (buffer_len(&self->marks)) flag(self);
@@ -243,7 +263,8 @@ enum upkeep_result upkeep_update(struct partition *partition, const struct defin
         const enum upkeep_result result = build(self, *part, step);
         if (result != UPKEEP_DONE) return result;
     }
-    if ((*part)->earliest_ms < now_ms) mark_expired(self, *part, now_ms, step);
+    if ((*part)->earliest_ms < now_ms || (*part)->expired_ms > now_ms)
+        mark_outdated(self, *part, now_ms, step);
     if (buffer_len(&self->marks)) index_marked(self, step);
     return (*part)->index ? UPKEEP_DONE : UPKEEP_NO_MEMORY;
 }

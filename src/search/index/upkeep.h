@@ -46,7 +46,7 @@ void upkeep_discard(struct partition *partition, const struct definition *index)
 
 struct index_part *upkeep_find(const struct partition *partition,
                                const struct definition *index); /* or NULL */
-/* While it stays the same, no built part gains a term. 0: that is unknown, since keys are marked. */
+/* While it stays the same, no built part gains a term. 0: that is unknown until its next update. */
 uint64_t upkeep_version(const struct partition *partition);
 struct upkeep_counts upkeep_take_changes(struct partition *partition); /* since the last call */
 

@@ -166,6 +166,28 @@ static void pruning_looks_into_every_segment(void **state)
     tear_down(&self);
 }
 
+static void what_has_expired_is_found_again_when_the_clock_steps_back(void **state)
+{
+    for (int is_built_first = 0; is_built_first < 2; is_built_first++) {
+        struct fixture self;
+        set_up(&self, "FT.CREATE i SCHEMA g TAG h TAG");
+        struct store_env *env = self.partition->env;
+        node_say(self.node, 0, "HSET {p}key g all");
+        node_say(self.node, 0, "PEXPIRE {p}key 100");
+        node_say(self.node, 0, "HSET {p}field g all h kept");
+        node_say(self.node, 0, "HPEXPIRE {p}field 200 FIELDS 1 g");
+        node_say(self.node, 0, "HSET {p}fields g all");
+        node_say(self.node, 0, "HPEXPIRE {p}fields 300 FIELDS 1 g");
+        if (is_built_first) assert_int_equal(count(&self, "@g:{all}"), 3);
+        env->now_ms += 301;
+        assert_int_equal(count(&self, "*"), 1);
+        assert_int_equal(upkeep_find(self.partition, self.index)->failures, 0);
+        for (uint64_t back = 0; back <= 3; back++, env->now_ms -= back == 1 ? 1 : 100)
+            assert_int_equal(count(&self, "@g:{all}"), back);
+        tear_down(&self);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -173,6 +195,7 @@ int main(void)
         cmocka_unit_test(a_failed_buffer_does_not_fail_the_next_query),
         cmocka_unit_test(a_pruned_partition_is_visited_once_it_changes),
         cmocka_unit_test(pruning_looks_into_every_segment),
+        cmocka_unit_test(what_has_expired_is_found_again_when_the_clock_steps_back),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
