@@ -29,10 +29,11 @@ static bool uses_home_keys(const struct run *run)
     return run->plan.settings.home && run->plan.seed % 3;
 }
 
-/* Few keys meet more conflicts. Many make queries and builds take more steps. */
+/* Few keys meet more conflicts. Many make queries and builds take more steps. They are left out beside a
+ * large key, whose oracle cannot tell their fields from its elements. */
 static int key_count(const struct run *run)
 {
-    return run->plan.seed % 4 ? FEW_KEYS : SEARCH_KEYS_MAX;
+    return run->plan.seed % 4 || run->plan.settings.large ? FEW_KEYS : SEARCH_KEYS_MAX;
 }
 
 static void name_key(const struct run *run, bool is_json, int number, char key[SEARCH_KEY_MAX])
