@@ -246,6 +246,8 @@ const struct answer *app_demand(struct process *process, const char *format, ...
             app_say(&apps->auditor, "%s", line);
             app_await(&apps->auditor);
             if (!apps->reply.is_error) return &apps->reply;
+            /* Like a cluster client, which asks for the slot's node again after an error. */
+            if (!answer_is(&apps->reply, "-MOVED")) apps->auditor.redirect = NULL;
         }
         if (tries) run_wait(process->run, 250);
     }
