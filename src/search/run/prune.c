@@ -52,7 +52,7 @@ void run_prune(struct run *run, struct partition *const *partitions)
     size_t count = 0;
     if (!term) return;
     for (unsigned i = 0; i < run->visit_count; i++) {
-        const struct partition *partition = keyspace_at(partitions, i);
+        const struct partition *partition = keyspace_open(partitions, keyspace_at(partitions, i));
         const struct index_part *part = upkeep_find(partition, run->index);
         if (!part || part->is_building || part->segment_count > SEGMENTS_MAX) continue;
         run->visits[i].pruned = upkeep_version(partition);

@@ -2,8 +2,8 @@
 """Data races: a server built with ThreadSanitizer, and everything at once that makes its shards meet: commands on one
 key and on many, transactions, watches, eviction, expiry, a changing number of shards, settings, statistics, MONITOR,
 clients that come, go and are killed, and a stop in the middle of it. Further tests add scripts, client-side caching,
-JSON documents, Bloom filters, forwarding, hot replicas and home keys, and go on until each has been used. Checked is
-that the server ends well, without a report.
+JSON documents, Bloom filters, search, forwarding, hot replicas and home keys, and go on until each has been used.
+Checked is that the server ends well, without a report.
 
 What is meant to race says so in the source (RACES in src/store/partition.c). `test/run.py race` builds that
 server; where ThreadSanitizer does not run, the suite says so. WEFT_RACE_S: least seconds of each test.
@@ -396,6 +396,35 @@ def documents_and_filters_merge(t):
         crowd.add('split', split_and_repair)
         crowd.run(SECONDS / 2)
         cluster.wait_equal()
+
+
+SEARCHES = ['FT.CREATE # PREFIX 2 d: h:d: SCHEMA g TAG n NUMERIC w TEXT', 'FT.SEARCH # @g:{a}', 'FT.SEARCH # word',
+            'FT.SEARCH # * SORTBY n LIMIT 0 500', 'FT.AGGREGATE # * GROUPBY 1 @g REDUCE COUNT 0', 'FT.INFO #',
+            'FT.AGGREGATE # * LOAD * WITHCURSOR COUNT 50 MAXIDLE 1', 'FT.ALIASUPDATE alias #', 'FT.SEARCH alias *']
+
+
+def search(c, stop, seen):
+    """Counts in `seen` the commands that have succeeded."""
+    n = 0
+    while not stop.is_set():
+        keys = ['%sd:%d' % (random.choice(['', 'h:']), random.randrange(1000)) for _ in range(30)]
+        batch = [['HSET', key, 'g', random.choice('abc'), 'n', n, 'w', 'a word'] for key in keys]
+        lines = random.sample(SEARCHES, 4) + ['FT.DROPINDEX # DD'] * (n % 8 == 7)
+        batch += [['PEXPIRE', keys[0], 5], *(line.replace('#', random.choice('ij')).split() for line in lines)]
+        seen.update(command[0] for command, (kind, _) in zip(batch, c.pipeline(batch)) if kind != '-')
+        n += 1
+    return n
+
+
+@suite.test
+def searches_beside_writes_and_definitions(t):
+    with homed(t, 2, '--io', 'epoll', '--maxmemory', '256mb') as cluster:
+        crowd, seen = Crowd(cluster.nodes[1], 8), collections.Counter()
+        for server in [*cluster.nodes.values()] * 2:
+            crowd.add('search', on(server, search), seen)
+        for name in 'FT.CREATE', 'FT.SEARCH', 'FT.AGGREGATE', 'FT.DROPINDEX':
+            go_on_until(crowd, name, lambda name=name: seen[name], 3)
+        crowd.run(SECONDS / 4)
 
 
 def read_hot_key(c, stop, key):
