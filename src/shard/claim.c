@@ -1,6 +1,8 @@
 /* See claim.h. */
 #include "shard/claim.h"
 
+#include <malloc.h>
+
 #include "base/shares.h"
 #include "shard/internal.h"
 #include "shard/take.h"
@@ -100,6 +102,8 @@ static enum outcome make_room(struct shard *shard, const struct bitmap256 *held,
     const int64_t missing = claim_missing_bytes(shard, unclaimed);
     if (missing <= 0) {
         raise_claim(shard, claim, claim->needed_bytes, -step); /* others keep some room */
+        if (missing > -claim_exempt_bytes(shard))
+            malloc_trim(0); /* earlier buffers have used that share too */
         claim->fits = true;
         claim->progress_us = shard->now_monotonic_us;
         return FITS;

@@ -9,8 +9,9 @@
  *                          lap + 1       filled
  *                          lap + JOBS    done, and free for the next lap
  *
- * Producers make no system call, not even to wake the helper: it looks every millisecond while there is
- * something to do, less and less often up to NAP_MAX_MS while there is not.
+ * The helper looks every millisecond while there is something to do, less and less often up to NAP_MAX_MS
+ * while there is not. Producers wake it only when HURRY_BYTES are waiting: defragmentation fills new pages so
+ * fast that one long nap would take the process beyond its bound on memory.
  *
  * Without the helper (simulator, unit tests) pages go back at once. Tests: test/unit/io/io_process_test.c,
  * test/blackbox/memory/address_space_test.py. */
@@ -27,9 +28,10 @@
 #include <sys/mman.h>
 #include <sys/resource.h>
 
-#define JOBS       4096u      /* a power of two */
-#define PIECE      (4u << 20) /* bytes in one system call: others that map memory wait for it */
-#define NAP_MAX_MS 64
+#define JOBS        4096u      /* a power of two */
+#define PIECE       (4u << 20) /* bytes in one system call: others that map memory wait for it */
+#define NAP_MAX_MS  64
+#define HURRY_BYTES (1u << 20)
 
 enum advice { GIVE_BACK, HUGE_ON, HUGE_OFF, PREPARE };
 
@@ -46,6 +48,7 @@ static struct {
     sem_t hurry;              /* ends a nap */
     atomic_bool stops;
     _Alignas(64) _Atomic uint32_t tail; /* places given to producers */
+    _Atomic size_t new_bytes;           /* to give back, since the helper last looked */
     _Alignas(64) _Atomic uint32_t done; /* jobs */
     struct job jobs[JOBS];
 } helper;
@@ -196,6 +199,7 @@ static void helper_run(void *unused)
 {
     for (int ms = 1;; ms = ms < NAP_MAX_MS ? ms * 2 : ms) {
         bool stops = atomic_load(&helper.stops); /* before the last look */
+        atomic_store(&helper.new_bytes, 0);
         if (work()) ms = 1;
         if (stops) return;
         nap(ms);
@@ -226,7 +230,10 @@ void io_memory_helper_stop(void)
 
 bool io_memory_decommit(void *ptr, size_t len, uint32_t *ticket)
 {
-    return submit(GIVE_BACK, ptr, len, ticket);
+    if (!submit(GIVE_BACK, ptr, len, ticket)) return false;
+    const size_t before = helper.thread ? atomic_fetch_add(&helper.new_bytes, len) : HURRY_BYTES;
+    if (before < HURRY_BYTES && before + len >= HURRY_BYTES) sem_post(&helper.hurry);
+    return true;
 }
 
 bool io_memory_is_back(uint32_t ticket)
