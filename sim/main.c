@@ -66,6 +66,7 @@ static const char usage[] =
     "  --log MODE           persistence: none, saves (snapshots only), or a WAL with appendfsync\n"
     "                       everysec, always or no\n"
     "  --archive            archive to a simulated object store, and restore from it\n"
+    "  --pieces             treat operations of a few KB like those that do not fit into memory\n"
     "  --telemetry          run the telemetry thread and the flight recorder\n"
     "  --spans              like --telemetry, and export metrics and traces to unreachable receivers\n"
     "  --tuned              randomize the tunable directives at each start and while a node runs\n"
@@ -137,6 +138,7 @@ enum option_key {
     OPTION_FOLLOW,
     OPTION_CLUSTER,
     OPTION_ARCHIVE,
+    OPTION_PIECES,
     OPTION_TELEMETRY,
     OPTION_SPANS,
     OPTION_TUNED,
@@ -187,6 +189,7 @@ static const struct option long_options[] = {{"seed", 1, 0, OPTION_SEED},
                                              {"follow", 1, 0, OPTION_FOLLOW},
                                              {"cluster", 0, 0, OPTION_CLUSTER},
                                              {"archive", 0, 0, OPTION_ARCHIVE},
+                                             {"pieces", 0, 0, OPTION_PIECES},
                                              {"telemetry", 0, 0, OPTION_TELEMETRY},
                                              {"spans", 0, 0, OPTION_SPANS},
                                              {"tuned", 0, 0, OPTION_TUNED},
@@ -375,6 +378,7 @@ static void take_option(struct hunt_options *hunt, int key)
     case OPTION_ARCHIVE: plan->has_archive = true; break;
     case OPTION_TUNED: plan->is_tuned = true; break;
     case OPTION_SPANS: plan->has_spans = plan->has_telemetry = true; break;
+    case OPTION_PIECES: plan->has_pieces = true; break;
     case OPTION_TELEMETRY: plan->has_telemetry = true; break;
     case OPTION_QUIET: hunt->quiet = true; break;
     case OPTION_END: run->end_us = (int64_t)whole_number(optarg, INT64_MAX); break;

@@ -69,6 +69,7 @@ static void print_scenario(const struct shrinking *s)
             printf(" --only %s", plan->only[i]);
     for (int i = 0; i < plan->without_count; i++) printf(" --no-faults %s", plan->without[i]);
     if (plan->plot) printf(" --plot %s", plan->plot);
+    if (plan->has_pieces) printf(" --pieces");
     printf("\nset %s\n", plan->settings);
     for (int i = 0; i <= s->script.count; i++) {
         const char *line = i < s->script.count ? s->script.lines[i] : NULL;

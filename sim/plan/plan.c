@@ -308,6 +308,7 @@ static void draw_limits(struct plan *plan, const struct plan_options *options)
     if (plan->limits.script_looks > 4) plan->limits.script_looks = 4;
     if (options->usual_limits) plan->limits = (struct type_limits){LIMITS(AS_SHIPPED)};
 #undef AS_SHIPPED
+    plan->limits.operation_bytes = options->has_pieces ? 256U << prng_below(&prng, 6) : LIMIT_MOST(operation_bytes);
 }
 
 /* ---- themes ---- */
@@ -765,7 +766,7 @@ void plan_draw(struct plan *plan, const struct plan_options *options)
     *plan = (struct plan){.seed = options->seed, .has_telemetry = options->has_telemetry};
     if (options->preset) {
         draw_schedule(plan);
-        draw_limits(plan, &(struct plan_options){.usual_limits = true});
+        draw_limits(plan, &(struct plan_options){.usual_limits = true, .has_pieces = options->has_pieces});
         settings_draw(plan, options);
         return;
     }

@@ -108,6 +108,7 @@ struct plan_options { /* what the command line says; 0 or NULL: as the seed draw
     bool is_full;
     char settings[SETTINGS_TEXT_MAX]; /* that override the preset's */
     const char *directives;           /* further options of each node; may be NULL */
+    bool has_pieces; /* even small operations go through a temporary file, or by a repair */
     bool usual_limits; /* of types: for a tape that a real server shall answer, too */
 };
 

@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/prefetch.h"
 #include "base/relax.h"
+#include "record/spilled.h"
 
 #define COPY_MAX (LOG_CHUNK_BYTES / 4) /* a unit that is larger keeps its chunks */
 #define AHEAD    3                     /* cache lines: stores that miss hold up those behind them */
@@ -59,6 +60,7 @@ struct log_chunk *log_chunk_create_exact(struct log_epochs *epochs, size_t capac
 
 void log_chunk_free(struct log_epochs *epochs, struct log_chunk *chunk)
 {
+    if (chunk->spilled) spilled_release(epochs, chunk->spilled);
     count(epochs, -(int64_t)(sizeof *chunk + chunk->capacity));
     free(chunk->capacity == LOG_CHUNK_BYTES ? put_spare(epochs, chunk) : chunk);
 }
@@ -66,6 +68,8 @@ void log_chunk_free(struct log_epochs *epochs, struct log_chunk *chunk)
 void log_chunks_add(struct log_chunks *list, struct log_chunk *chunk)
 {
     chunk->next = NULL;
+    chunk->previous = list->last;
+    chunk->offset = log_chunks_bytes(list);
     if (list->last)
         list->last->next = chunk;
     else

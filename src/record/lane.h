@@ -36,6 +36,10 @@ struct log_chunk {
     struct letter letter; /* images: on its way to the writer */
     struct log_chunk *next;
     size_t len, capacity; /* of records */
+    /* As of log_chunks_add(), so these two hold while an operation is open: */
+    struct log_chunk *previous;
+    uint64_t offset;         /* of its records among those of the list */
+    struct spilled *spilled; /* it is only a head, and its records are there (spilled.h); or NULL */
     struct log_block block;
     uint8_t records[];
 };
@@ -69,6 +73,10 @@ struct log_chunk *log_chunk_create_exact(struct log_epochs *epochs, size_t capac
 void log_chunk_free(struct log_epochs *epochs, struct log_chunk *chunk);
 void log_chunks_add(struct log_chunks *list, struct log_chunk *chunk);
 void log_chunks_free(struct log_epochs *epochs, struct log_chunks *list);
+static inline uint64_t log_chunks_bytes(const struct log_chunks *operation)
+{
+    return operation->last ? operation->last->offset + operation->last->len : 0;
+}
 /* Appends a record to the last chunk, or to a new one. False: no memory. */
 bool log_chunks_write(struct log_epochs *epochs, struct log_chunks *list, const struct record *record);
 

@@ -66,7 +66,8 @@ struct prng;
     L(json_text_bytes, 4096, 8,                                                                              \
       "bytes of a JSON container that is one text; a longer one is split into rows")                         \
     L(json_members, 256, 2, "members of a JSON object without an index")                                     \
-    L(bloom_block, 4096, 8, "bytes of a block of a Bloom filter's bits")
+    L(bloom_block, 4096, 8, "bytes of a block of a Bloom filter's bits")                                     \
+    L(operation_bytes, 1073741824, 256, "bytes of an atomic operation's changes that stay in memory at most")
 
 #define LIMIT_MOST_OF(name, most, least, what) LIMIT_MOST_##name = most,
 enum { LIMITS(LIMIT_MOST_OF) };

@@ -13,6 +13,7 @@
 #include "crdt/partition/durable.h"
 #include "persist/wal/failure.h"
 #include "persist/wal/save.h"
+#include "record/spilled.h"
 #include "script/source_record.h"
 #include "session/waiter.h"
 #include "persist/shard/backup.h"
@@ -23,6 +24,7 @@
 #include "shard/sink.h"
 #include "shard/take.h"
 #include "store/last_changes.h"
+#include "types/limits.h"
 
 #define QUEUE_BYTES  (8u << 20) /* on their way to the log: images wait above that */
 #define TURN_SLICES  16         /* of an image */
@@ -66,6 +68,25 @@ static void say(void *context, enum config_log level, const char *sentence)
 
 /* ---- records ---- */
 
+/* Writes wait above this. */
+static int64_t queue_limit(const struct shard *shard)
+{
+    return (int64_t)share_bytes(SHARE_WAL_QUEUE, shard_config(shard)->maxmemory_bytes);
+}
+
+/* The running operation cannot wait, so what it adds beyond that limit goes to a temporary file. */
+static __attribute__((noinline)) void keep_bound(struct shard *shard, struct persist_shard *own)
+{
+    char directory[LOG_PATH_MAX];
+    struct log_chunks *operation = &own->lane->open;
+    const uint64_t bytes = operation->last->offset;
+    if (operation->last->previous->spilled) return;
+    if (bytes <= (uint64_t)queue_limit(shard) && bytes <= LIMIT(operation_bytes)) return;
+    MARK("log.spills");
+    if (persist_scratch_directory(shard, directory))
+        spilled_add(&own->node->log->epochs, operation, shard_io(shard), directory);
+}
+
 /* Before a change is added to `changed`: has it to be noted? Shards begin and cease to hold replies at
  * different times, so each writer decides whether the partition has a table. */
 static inline bool prepare_last_changes(const struct persist_shard *own, struct partition *partition)
@@ -83,6 +104,7 @@ static bool take_record(struct shard *shard, void *state, const struct record *r
     struct persist_shard *own = state;
     struct node *node = own->node;
     log_lane_add(&node->log->epochs, own->lane, record);
+    if (UNLIKELY(own->lane->open.first != own->lane->open.last)) keep_bound(shard, own);
     struct partition *partition = node->partitions[record->partition];
     if (prepare_last_changes(own, partition)) last_changes_note_record(partition, record);
     bitmap_add(&own->changed, record->partition);
@@ -126,6 +148,7 @@ static void take_dotted(void *context, struct partition *partition, unsigned op,
     /* After a repair that broke off, the state is unfit to be kept, and nothing may be written upon it. */
     const bool is_torn = journal->is_repairing && (op == DOTTED_OWN_CHANGE || op == DOTTED_PEER_CHANGE);
     if (!body.ptr || is_torn || !journal_write(&journal->wal, &output, &record)) own->lane->lost = true;
+    if (UNLIKELY(own->lane->open.first != own->lane->open.last)) keep_bound(shard, own);
     own->lane->is_open = true;
     bitmap_add(&own->changed, partition->id);
     sink_set_dirty(shard, &persist_service);
@@ -450,12 +473,6 @@ static bool queue_exceeds(const struct shard *shard, int64_t bytes)
     return all - open_chunks * (int64_t)(sizeof(struct log_chunk) + LOG_CHUNK_BYTES) > bytes;
 }
 
-/* Writes wait above this. */
-static int64_t queue_limit(const struct shard *shard)
-{
-    return (int64_t)share_bytes(SHARE_WAL_QUEUE, shard_config(shard)->maxmemory_bytes);
-}
-
 bool persist_is_behind(const struct shard *shard)
 {
     return shard_node(shard)->log && !own_state(shard)->misconf && queue_exceeds(shard, queue_limit(shard));
@@ -464,10 +481,7 @@ bool persist_is_behind(const struct shard *shard)
 bool persist_is_operation_large(const struct shard *shard)
 {
     if (!shard_node(shard)->log || !shard_config(shard)->maxmemory_bytes) return false;
-    int64_t bytes = 0;
-    for (const struct log_chunk *chunk = own_state(shard)->lane->open.first; chunk; chunk = chunk->next)
-        bytes += (int64_t)chunk->len;
-    return bytes > queue_limit(shard) / 2;
+    return (int64_t)log_chunks_bytes(&own_state(shard)->lane->open) > queue_limit(shard) / 2;
 }
 
 bool persist_scratch_directory(const struct shard *shard, char path[LOG_PATH_MAX])

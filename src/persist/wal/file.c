@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "record/spilled.h"
 
 static void end(struct log *log, struct log_file *file, int64_t result)
 {
@@ -62,14 +63,30 @@ static void wrote(struct log *log, struct log_file *file, int64_t result)
         end(log, file, result);
 }
 
+/* False: it has to be tried again, or the write has failed. */
+static bool load_first(struct log *log, struct log_file *file)
+{
+    const enum spill_result result = spilled_load(&log->epochs, &file->chunks);
+    if (file->awaits_spill != (result == SPILL_WAITS))
+        tell_wait(log, file, file->awaits_spill ? 0 : log->now_us);
+    file->awaits_spill = result == SPILL_WAITS;
+    if (result != SPILL_UNREADABLE) return result == SPILL_READY;
+    log_say(log, CONFIG_LOG_WARNING, "Cannot read the changes of a large command from their temporary file");
+    log_chunks_free(&log->epochs, &file->chunks);
+    end(log, file, -EIO);
+    return false;
+}
+
 static void write_some(struct log *log, struct log_file *file)
 {
+    if (file->chunks.first->spilled && !load_first(log, file)) return;
     struct io_slice slices[IO_FILE_SLICES_MAX];
     int64_t time_ms = io_realtime_us(log->io) / 1000;
     int count = 0;
     uint64_t bytes = 0;
     struct log_chunk *chunk = file->chunks.first;
-    for (; chunk && count < IO_FILE_SLICES_MAX && bytes < WRITE_BYTES; chunk = chunk->next) {
+    for (; chunk && !chunk->spilled && count < IO_FILE_SLICES_MAX && bytes < WRITE_BYTES;
+         chunk = chunk->next) {
         chunk->block.run = file->name.run;
         chunk->block.number = file->next_number++;
         chunk->block.durable = log->synced_number;
@@ -81,6 +98,11 @@ static void write_some(struct log *log, struct log_file *file)
     file->writing = (unsigned)count;
     ask(log, file, NULL, wrote);
     (file->stores && !chunk ? io_file_store : io_file_write)(file->file, slices, count, file->bytes, file);
+}
+
+void log_file_poll(struct log *log, struct log_file *file)
+{
+    if (file->awaits_spill) write_some(log, file);
 }
 
 static void write_chunks(struct log *log, struct log_file *file, log_then *then, bool stores)

@@ -17,6 +17,7 @@ void log_file_write_again(struct log *log, struct log_file *file, struct slice b
 void log_file_write(struct log *log, struct log_file *file, log_then *then);
 /* ... and syncs: io_file_store(). */
 void log_file_store(struct log *log, struct log_file *file, log_then *then);
+void log_file_poll(struct log *log, struct log_file *file); /* often, while it `awaits_spill` */
 void log_file_sync(struct log *log, struct log_file *file, log_then *then);
 /* Behind its end, which stays where it is. */
 #define LOG_ZEROS_MAX (256u << 10)

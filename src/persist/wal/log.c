@@ -27,6 +27,7 @@
 #define GATHER_PART   3    /* ... of the time of a sync: the next group may gather for so long, */
 #define GATHER_US     5000 /* but no longer, when a disk has stood still */
 #define BUSY_US       50   /* until the next look at a lane that a thread has left in the middle */
+#define SPILL_US      200  /* ... at a temporary file that the helper is reading */
 #define IDLE_US       1000000
 #define OFF_US        60000000
 
@@ -666,6 +667,7 @@ static int64_t next_look(const struct log *log)
     int64_t at = log->now_us + (is_everysec ? SYNC_US : IDLE_US);
     if (log->ended || log->gathers || (log->ends && !log->segment.then))
         at = sooner(at, log->now_us + BUSY_US);
+    if (log->segment.awaits_spill) at = sooner(at, log->now_us + SPILL_US);
     if (log->state == LOG_FAILED || log->state == LOG_ASKS) at = sooner(at, log->now_us + RETRY_US / 10);
     if (log->is_active) at = sooner(at, log->taken_us + log->take_us);
     static const int64_t ages_us[] = {SYNC_US, LATE_US};
@@ -708,6 +710,7 @@ bool log_get_up(struct log *log, int64_t until_us)
     atomic_store(&log->epochs.asleep, false);
     log->now_us = io_monotonic_us(log->io);
     for (int i = 0; i < count; i++) log_file_done(log, completions[i].user, completions[i].result);
+    log_file_poll(log, &log->segment);
     log->looks_again = false;
     take_images(log);
     uint32_t rests = atomic_load(&log->rest_asked);

@@ -102,6 +102,7 @@ struct log_file {
     struct log_chunks chunks; /* to be written */
     unsigned writing;         /* of these, by the operation that is under way */
     bool stores;              /* the last of them is followed by a sync */
+    bool awaits_spill;        /* the first of them is being read (record/spilled.h) */
     void (*step)(struct log *log, struct log_file *file, int64_t result); /* when that has completed */
     void (*then)(struct log *log, int64_t result); /* when all that was asked for is done; NULL: nothing is */
 };

@@ -1,75 +1,13 @@
 /* A spill returns what was appended, from memory and from its file, and frees what is released. */
 #include "io/spill.h"
 
-#include <errno.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdlib.h>
-#include <cmocka.h>
 
-#include "io/backend.h"
-#include "base/buffer.h"
+#include "test/unit/support/scratch_disk.h"
 
 #define PIECE_WORDS 2503U /* so that pieces straddle blocks */
 #define PIECE_BYTES (PIECE_WORDS * sizeof(uint32_t))
 #define PIECES      1000U
-
-static struct {
-    struct buffer bytes;
-    bool is_open, fails_reads;
-    struct io_scratch_job *jobs[3]; /* that wait for the helper */
-    size_t job_count;
-} disk;
-
-static bool append_to_disk(struct io_scratch *file, const void *bytes, size_t len)
-{
-    buffer_append(&disk.bytes, bytes, len);
-    file->error = -ENOSPC;
-    return !disk.bytes.failed;
-}
-
-static bool read_disk(struct io_scratch *file, uint64_t offset, void *bytes, size_t len)
-{
-    assert_true(offset + len <= buffer_len(&disk.bytes));
-    memcpy(bytes, disk.bytes.begin + offset, len);
-    return !disk.fails_reads;
-}
-
-static void close_disk(struct io_scratch *file)
-{
-    buffer_free(&disk.bytes);
-    memset(&disk, 0, sizeof disk);
-}
-
-static bool has_no_cache(struct io_scratch *file, uint64_t offset, void *bytes, size_t len)
-{
-    return false;
-}
-
-static void begin_job(struct io_scratch_job *job)
-{
-    assert_true(disk.job_count < ARRAY_LEN(disk.jobs));
-    disk.jobs[disk.job_count++] = job;
-}
-
-static void run_jobs(void *unused)
-{
-    const size_t count = disk.job_count;
-    disk.job_count = 0;
-    for (size_t i = 0; i < count; i++) disk.jobs[i]->run(disk.jobs[i]);
-}
-
-static struct io_scratch *open_disk(struct io *io, const char *directory)
-{
-    static struct io_scratch file = {append_to_disk, read_disk, close_disk, has_no_cache, begin_job, 0};
-    assert_false(disk.is_open);
-    disk.is_open = true;
-    return &file;
-}
-
-static const struct io_ops ops = {.scratch_open = open_disk};
 
 static bool write_out(struct spill *spill)
 {
