@@ -32,6 +32,7 @@ static void follow_table(struct cluster_thread *t)
         t->wants_round = true; /* for the new roster */
         status_reset_lag(t, node);
         for (struct replog *log = t->all_logs; log; log = log->next) log->acked[node] = 0;
+        if (!origin) atomic_store(&t->shared->nodes[node].is_linked, false);
         atomic_store(&t->shared->nodes[node].acked, 0);
         atomic_store(&t->shared->nodes[node].synced, 0);
         atomic_store(&t->shared->nodes[node].synced_home_term, 0);
