@@ -142,11 +142,24 @@ static void catch_up(struct cluster_thread *t)
     enter(t, CAUSAL_SETTLING);
 }
 
+/* Counted for each origin, so that repairs of other changes do not prolong the wait for lost ones. */
+static bool may_get_causes(const struct cluster_thread *t, struct replog *log)
+{
+    if (!log->causal.stuck_us || log->causal.stuck_at != log->complete) log->causal.stuck_us = t->now_us;
+    log->causal.stuck_at = log->complete;
+    return t->now_us < log->causal.stuck_us + GIVE_UP_US;
+}
+
 static void settle(struct cluster_thread *t)
 {
-    const struct replog *incomplete = t->all_logs;
-    while (incomplete && incomplete->complete >= incomplete->causal.unordered) incomplete = incomplete->next;
-    if (incomplete && (is_repairing(t) || !has_waited_enough(t))) return;
+    const struct replog *incomplete = NULL;
+    bool waits = false;
+    for (struct replog *log = t->all_logs; log; log = log->next) {
+        if (log->complete >= log->causal.unordered) continue;
+        if (!incomplete) incomplete = log;
+        waits |= may_get_causes(t, log) || is_repairing(t);
+    }
+    if (waits) return;
     if (incomplete && t->causal->has_served &&
         t->status->nodes & ~t->status->linked & ~node_id_bit(t->shared->node))
         return; /* an absent member may have the causes */
@@ -162,6 +175,7 @@ static void settle(struct cluster_thread *t)
     for (struct replog *log = t->all_logs; log; log = log->next) {
         cluster_expose(t->shared, log->alias, log->causal.unordered);
         log->causal.unordered = 0;
+        log->causal.stuck_us = 0;
     }
     enter(t, CAUSAL_ORDERED);
     if (t->causal->has_served) cluster_say(t, CONFIG_LOG_NOTICE, "This node has caught up, and serves again");

@@ -72,6 +72,8 @@ struct causal_shared {
 
 /* What it keeps of one origin. */
 struct causal_origin {
+    uint64_t stuck_at;  /* its complete position when the node began to wait for the rest, */
+    int64_t stuck_us;   /* ... and when that was; or 0 */
     uint64_t released;  /* its frames up to here are no longer held */
     uint64_t unordered; /* its last frame that went by partition */
     uint64_t planned;   /* while a job is made: complete once that has run */
