@@ -58,7 +58,10 @@ static uint64_t find_repeated_ms(const struct edit *edit, const struct setting *
     if (times_ms[FACT_PROPOSED + edit->node] != edit->read_ms) return 0;
     for (unsigned fact = FACT_GIVEN; fact < FACT_KINDS; fact++)
         if (times_ms[fact] > edit->since_ms && times_ms[fact] < first_ms) first_ms = times_ms[fact];
-    return first_ms < edit->read_ms ? first_ms : 0;
+    if (first_ms < edit->read_ms) return first_ms;
+    /* After the loss of its disk a node may repeat its own edit, whose time it has then overwritten. */
+    const uint64_t ended_ms = times_ms[FACT_ENDED];
+    return ended_ms > edit->since_ms && ended_ms < edit->read_ms ? ended_ms - 1 : 0;
 }
 
 bool edit_is_taken_back(const struct edit *edit, const struct setting *entry, const struct setting *history)

@@ -129,6 +129,27 @@ static void only_a_later_edit_makes_an_edit_outdated(void **state)
     assert_false(is_news_after_change_at(READ_MS + 1));
 }
 
+/* A node without its disk has repeated an edit, and so displaced a command of a peer that was cut off. */
+static bool is_taken_back_after_end_at(uint64_t ended_ms)
+{
+    const struct setting entry = {.life = 1, .changed_ms = READ_MS - 99, .value = SLICE("own")};
+    const struct edit edit = {
+        .now = entry, .displaced = entry, .since_ms = SINCE_MS, .read_ms = READ_MS, .node = NODE};
+    struct buffer bytes = {0};
+    history_note(&bytes, FACT_PROPOSED + NODE, entry.value, READ_MS);
+    history_note(&bytes, FACT_ENDED, entry.value, ended_ms);
+    const struct setting history = view(&bytes);
+    const bool is_taken_back = edit_is_taken_back(&edit, &entry, &history);
+    buffer_free(&bytes);
+    return is_taken_back;
+}
+
+static void an_edit_that_had_already_ended_is_taken_back(void **state)
+{
+    assert_true(is_taken_back_after_end_at(SINCE_MS + 1));
+    assert_false(is_taken_back_after_end_at(SINCE_MS)); /* a rollback */
+}
+
 /* ---- users ---- */
 
 /* "-" is no user. */
@@ -358,6 +379,7 @@ int main(void)
         cmocka_unit_test(only_a_later_edit_makes_an_edit_outdated),
         cmocka_unit_test(edits_of_users),
         cmocka_unit_test(an_edit_applies_although_another_node_has_read_it_first),
+        cmocka_unit_test(an_edit_that_had_already_ended_is_taken_back),
         cmocka_unit_test(a_repeated_edit_does_not_undo_its_rollback),
         cmocka_unit_test(of_two_edits_in_one_millisecond_one_holds),
     };
