@@ -121,6 +121,7 @@ struct cluster_shard {
     _Atomic int thread_clock;              /* io_usage.thread_clock */
     _Atomic uint64_t position;             /* of its last operation that has changed anything */
     _Atomic uint64_t lost_position;        /* ... that it had no memory to put into its lane */
+    _Atomic uint64_t bulk_position;        /* ... that went by a repair (stream/shard/bulk.c) */
     _Atomic(struct placement_map *) map;   /* one that it has not taken yet; a reference */
     _Atomic uint64_t map_version;          /* of the one that it uses; UINT64_MAX: the shard does not exist */
 };
@@ -218,13 +219,14 @@ struct cluster {
     _Atomic uint64_t ack_waiters, position_waiters; /* shards with clients in WAIT; in SESSION WAIT */
     _Atomic uint64_t sync_waiters;                  /* ... in WAITAOF */
     struct arrivals arrivals;
-    _Atomic int64_t backlog_limit;              /* bytes */
-    _Atomic bool counts_other_sites;            /* cluster-count-replicas */
-    _Atomic int64_t replica_max_lag_s;          /* min-replicas-max-lag */
-    _Atomic int64_t stop_timeout_s;             /* shutdown-timeout; 0 after SHUTDOWN NOW */
-    _Atomic bool evicts;                        /* this node's policy may evict keys */
-    _Atomic bool is_logged;                     /* it has a WAL */
-    _Atomic bool is_stored;                     /* its data outlives the process */
+    _Atomic uint32_t open_bulks;       /* operations that go by a repair, and have no `bulk_position` yet */
+    _Atomic int64_t backlog_limit;     /* bytes */
+    _Atomic bool counts_other_sites;   /* cluster-count-replicas */
+    _Atomic int64_t replica_max_lag_s; /* min-replicas-max-lag */
+    _Atomic int64_t stop_timeout_s;    /* shutdown-timeout; 0 after SHUTDOWN NOW */
+    _Atomic bool evicts;               /* this node's policy may evict keys */
+    _Atomic bool is_logged;            /* it has a WAL */
+    _Atomic bool is_stored;            /* its data outlives the process */
     _Atomic(struct state_write *) handed_write; /* state_write.h */
     _Atomic(char *) table_path;                 /* malloc'ed: where to save the member table from now on */
     _Atomic(struct secrets *) secrets;          /* those to use from now on; or NULL */

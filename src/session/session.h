@@ -89,7 +89,8 @@ struct session_unit {
         struct log_chunk *first, *last;
         struct bitmap256 changed;
         int64_t since_ms; /* its clock is not older */
-        bool is_suspended, is_open, is_lost;
+        uint64_t change_bytes;
+        bool is_suspended, is_open, is_lost, is_bulk;
     } untold;
     struct feed_unit *unfed; /* ... and for followers; malloc'ed, or NULL */
 };

@@ -192,6 +192,12 @@ bool headroom_prepare_frames(struct shard *shard, struct memory_claim *claim)
     return true;
 }
 
+bool headroom_has_room(const struct shard *shard, int64_t bytes)
+{
+    return !claim_is_bounded(shard) || bytes <= claim_exempt_bytes(shard) ||
+           claim_missing_bytes(shard, bytes) <= 0;
+}
+
 bool headroom_is_exceeded(const struct shard *shard)
 {
     return claim_is_bounded(shard) &&

@@ -36,6 +36,8 @@ void headroom_expect_frames(struct shard *shard, struct memory_claim *claim, uin
 /* False: call it again in the next iteration. True: there is room, or there will be none. */
 bool headroom_prepare_frames(struct shard *shard, struct memory_claim *claim);
 
+bool headroom_has_room(const struct shard *shard, int64_t bytes); /* now, for a buffer that cannot wait */
+
 /* For work that takes memory in small steps, such as building an index: does it have to stop for now? */
 bool headroom_is_exceeded(const struct shard *shard);
 bool headroom_can_evict(struct shard *shard); /* so that waiting helps. The shard holds no partition */

@@ -32,6 +32,8 @@ KINDS = [
     ('--workload references --cluster --commands 1000 --minutes 0.1', 3, 200),
     ('--workload json,bloom --commands 2000 --minutes 0.2', 2, 100),
     ('--workload json,bloom --cluster --commands 1000 --minutes 0.1', 3, 200),
+    ('--pieces --log always --minutes 0.5', 2, 60), ('--pieces --cluster --commands 1000 --minutes 0.1', 6, 200),
+    ('--pieces --mixed', 2, 200),
     ('--mixed', 10, 1000), ('--mixed --twice', 1, 20), ('--mixed --full', 1, 20),
     ('--spread', 5, 300), ('--spread --twice', 1, 5), ('--spread --full', 1, 10),
     ('--home', 8, 500), ('--home --twice', 1, 5), ('--home --full', 1, 10),

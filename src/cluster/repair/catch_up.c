@@ -354,6 +354,14 @@ static bool has_received_all(const struct cluster_thread *t, const struct vector
     return true;
 }
 
+/* The sender has left changes out of a frame that its report names. */
+static bool names_unsent(const struct replog *sender, const struct vector_report *report)
+{
+    const struct frame *next = sender->applied < sender->count ? replog_at(sender, sender->applied) : NULL;
+    return next && atomic_load(&next->needs_repair) && next->position > sender->complete &&
+           next->position <= vectors_own_position(report);
+}
+
 bool catch_up_is_stalled(const struct cluster_thread *t, const struct cluster_link *link)
 {
     const struct report_check *check = &t->checks[link->log->node];
@@ -361,6 +369,7 @@ bool catch_up_is_stalled(const struct cluster_thread *t, const struct cluster_li
     if (!check->report || check->report->alias != link->log->alias ||
         t->gateways.barred & node_id_bit(link->log->node))
         return false;
+    if (names_unsent(link->log, check->report)) return true;
     const bool is_far = t->distances.far & node_id_bit(link->log->node);
     const int64_t since_us = is_far && link->opened_us > check->progress_us && t->repair.link != link
                                  ? link->opened_us

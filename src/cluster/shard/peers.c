@@ -20,8 +20,8 @@ static void set_dirty(struct peers_shard *own)
     own->is_dirty = true;
 }
 
-static void add_entry(struct peers_shard *own, unsigned partition, const struct frame_entry *entry,
-                      bool has_seen_more)
+void peers_add_entry(struct peers_shard *own, unsigned partition, const struct frame_entry *entry,
+                     bool has_seen_more)
 {
     struct cluster *cluster = own->cluster;
     frame_add(&cluster->epochs, own->lane, (uint16_t)partition, ++cluster->partitions[partition].sequence,
@@ -38,12 +38,16 @@ static void lose_entry(struct peers_shard *own)
 
 void peers_emit(void *context, struct crdt *crdt, struct slice change, struct slice seen, bool has_seen_more)
 {
-    const struct partition *partition = crdt_partition(crdt);
+    struct partition *partition = crdt_partition(crdt);
     struct peers_shard *own = peers_state(shard_of_env(partition->env));
+    const uint64_t bytes = change.len + FRAME_ENTRY_OVERHEAD;
     bitmap_add(&own->changed, partition->id);
     own->cluster->partitions[partition->id].last_dot = change.ptr ? crdt_change_dot(change) : 0;
-    if (LIKELY(change.ptr != NULL))
-        add_entry(own, partition->id, &(struct frame_entry){FRAME_CHANGE, seen, change}, has_seen_more);
+    own->change_bytes += bytes;
+    if (UNLIKELY(own->change_bytes > PEERS_BULK_LEAST) && peers_bulk_takes(own, partition, bytes))
+        set_dirty(own);
+    else if (LIKELY(change.ptr != NULL))
+        peers_add_entry(own, partition->id, &(struct frame_entry){FRAME_CHANGE, seen, change}, has_seen_more);
     else
         lose_entry(own);
 }
@@ -51,8 +55,8 @@ void peers_emit(void *context, struct crdt *crdt, struct slice change, struct sl
 void peers_notify(void *context, struct crdt *crdt, struct slice dots, struct slice notice)
 {
     const struct partition *partition = crdt_partition(crdt);
-    add_entry(peers_state(shard_of_env(partition->env)), partition->id,
-              &(struct frame_entry){FRAME_BARRIER, dots, notice}, true);
+    peers_add_entry(peers_state(shard_of_env(partition->env)), partition->id,
+                    &(struct frame_entry){FRAME_BARRIER, dots, notice}, true);
 }
 
 void peers_add_barrier(struct peers_shard *own, unsigned partition)
@@ -63,8 +67,9 @@ void peers_add_barrier(struct peers_shard *own, unsigned partition)
     if (own->scratch.failed)
         lose_entry(own);
     else if (buffer_len(&own->scratch))
-        add_entry(own, partition,
-                  &(struct frame_entry){FRAME_BARRIER, buffer_contents(&own->scratch), SLICE("")}, true);
+        peers_add_entry(own, partition,
+                        &(struct frame_entry){FRAME_BARRIER, buffer_contents(&own->scratch), SLICE("")},
+                        true);
 }
 
 /* The channel's partition is held. */
@@ -83,7 +88,7 @@ static void published(struct command_context *ctx, enum topic_kind kind)
     if (bytes.failed)
         lose_entry(own);
     else
-        add_entry(own, partition, &entry, false);
+        peers_add_entry(own, partition, &entry, false);
     buffer_free(&bytes);
 }
 
@@ -186,9 +191,12 @@ static void commit(struct shard *shard, void *state)
             shared_add(&own->cluster->changed, p);
             if (session && session->flags & SESSION_PROXY && session->relay) note_dot(own, session->relay, p);
         }
-        own->changed.words[word] = 0;
     }
+    if (UNLIKELY(own->is_bulk)) peers_bulk_seal(own);
     if (own->lane->is_open) end_lane(own);
+    if (UNLIKELY(own->is_bulk)) peers_bulk_end(own);
+    own->changed = (struct bitmap256){0};
+    own->change_bytes = 0;
     own->is_dirty = false;
     own->since_ms = shard_env(shard)->floor_ms;
 }
@@ -202,13 +210,16 @@ static void suspend(struct shard *shard, void *state, struct session_unit *whole
                                             .first = own->lane->open.first,
                                             .last = own->lane->open.last,
                                             .changed = own->changed,
+                                            .change_bytes = own->change_bytes,
+                                            .is_bulk = own->is_bulk,
                                             .since_ms = own->since_ms,
                                             .is_suspended = true,
                                             .is_open = own->lane->is_open,
                                             .is_lost = own->lane->lost};
     own->suspended = &whole->untold;
     own->lane->open = (struct log_chunks){0};
-    own->lane->is_open = own->is_dirty = false;
+    own->lane->is_open = own->is_dirty = own->is_bulk = false;
+    own->change_bytes = 0;
     own->changed = (struct bitmap256){0};
     own->since_ms = shard_env(shard)->floor_ms;
 }
@@ -227,6 +238,8 @@ static bool resume(struct shard *shard, void *state, struct session_unit *whole)
     own->lane->is_open = untold->is_open;
     if (untold->is_lost) own->lane->lost = true;
     own->changed = untold->changed;
+    own->change_bytes = untold->change_bytes;
+    own->is_bulk = untold->is_bulk;
     own->since_ms = untold->since_ms;
     own->is_dirty = true;
     *untold = (struct session_untold){0};
@@ -370,7 +383,8 @@ static void configure(struct shard *shard)
 
 static bool delays_stop(const struct shard *shard)
 {
-    return !bitmap_is_empty(&peers_state(shard)->pinned) || peers_state(shard)->paused_job;
+    return !bitmap_is_empty(&peers_state(shard)->pinned) || peers_state(shard)->paused_job ||
+           peers_bulk_delays_stop(shard);
 }
 
 static void begin(struct shard *shard)

@@ -16,6 +16,7 @@
 #include "shard/execute.h"
 #include "shard/headroom.h"
 #include "shard/sink.h"
+#include "types/limits.h"
 
 extern const struct service peers_service;
 
@@ -44,6 +45,8 @@ struct peers_shard {
     /* the operation that runs */
     struct bitmap256 changed;
     bool is_dirty;
+    bool is_bulk;                     /* its changes go by a repair */
+    uint64_t change_bytes;            /* of its changes, about */
     int64_t since_ms;                 /* its clock is not older */
     struct session_untold *suspended; /* operations that go on later */
     /* visits */
@@ -62,6 +65,9 @@ struct peers_shard {
     unsigned extra_cells; /* that small changes may still merge in a long slice, on top of that */
     int64_t until_us;
     enum peers_progress progress;
+    /* stream/shard/bulk.c */
+    int64_t stop_us; /* monotonic: when it first saw the node stop; or 0 */
+    bool may_stop;
     /* stream/shard/arrivals.c */
     struct memory_claim arrival_claim;
     uint32_t arrival_round;
@@ -107,8 +113,22 @@ void peers_serve_archive(struct cluster *cluster, unsigned partition); /* in eac
 /* ---- peers.c ---- */
 void peers_emit(void *context, struct crdt *crdt, struct slice change, struct slice seen, bool has_seen_more);
 void peers_notify(void *context, struct crdt *crdt, struct slice dots, struct slice notice);
+void peers_add_entry(struct peers_shard *own, unsigned partition, const struct frame_entry *entry,
+                     bool has_seen_more);
 /* The partition has gained state that no frame carries: this node's later frames say so. It is held. */
 void peers_add_barrier(struct peers_shard *own, unsigned partition);
+
+/* ---- stream/shard/bulk.c ---- */
+#define PEERS_BULK_LEAST (LIMIT(operation_bytes) < 1U << 20 ? LIMIT(operation_bytes) : 1U << 20)
+/* `change_bytes` has grown by `bytes`, and exceeds that. True: the change stays out of the lane. */
+bool peers_bulk_takes(struct peers_shard *own, struct partition *partition, uint64_t bytes);
+/* If `is_bulk`, before and after the lane's operation ends: */
+/* Of another node's frame. `last_dot` is of a change that the batch has yet to apply before it, or 0. */
+void peers_bulk_note_barrier(const struct peers_shard *own, const struct frame_batch *batch,
+                             struct slice seen, uint64_t last_dot);
+void peers_bulk_seal(struct peers_shard *own);
+void peers_bulk_end(struct peers_shard *own);
+bool peers_bulk_delays_stop(const struct shard *shard);
 
 /* ---- placement/shard/partitions.c ---- */
 void peers_take_map(struct peers_shard *own);               /* if there is a new one */

@@ -305,9 +305,11 @@ void peers_visit_some(struct shard *shard)
     if (UNLIKELY(!bitmap_is_empty(&own->pinned))) release_pins(own);
     struct bitmap256 todo = shared_load(&cluster->work);
     struct bitmap256 exchanging = shared_load(&cluster->exchanging);
-    if (LIKELY(bitmap_is_empty(&todo) && bitmap_is_empty(&exchanging)) ||
-        atomic_load(&shard_node(shard)->stop))
-        return;
+    if (UNLIKELY(atomic_load(&shard_node(shard)->stop))) {
+        if (!peers_bulk_delays_stop(shard)) return;
+        own->due_us = shard_monotonic_us(shard) + POLL_US;
+    }
+    if (LIKELY(bitmap_is_empty(&todo) && bitmap_is_empty(&exchanging))) return;
     if (shard_has_mode(shard, SHARD_LOADING) || !atomic_load(&cluster->is_loaded)) {
         own->due_us = shard_monotonic_us(shard) + RETRY_US;
         return;

@@ -50,6 +50,21 @@ void frame_add(struct log_epochs *epochs, struct log_lane *lane, uint16_t partit
     chunk->len += len;
 }
 
+void frame_each_added(const struct log_chunks *operation,
+                      void (*visit)(void *context, uint16_t partition, const struct frame_entry *entry),
+                      void *context)
+{
+    for (const struct log_chunk *chunk = operation->first; chunk; chunk = chunk->next) {
+        for (size_t offset = 0; offset < chunk->len;) {
+            const struct lane_entry *head = (const struct lane_entry *)(chunk->records + offset);
+            const struct slice seen = {(const char *)(head + 1), head->seen_len};
+            visit(context, head->partition,
+                  &(struct frame_entry){head->kind >> 1, seen, {seen.ptr + seen.len, head->len}});
+            offset += sizeof *head + head->seen_len + head->len;
+        }
+    }
+}
+
 /* ---- making a frame ---- */
 
 void frame_sorter_free(struct frame_sorter *sorter)

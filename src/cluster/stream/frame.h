@@ -39,6 +39,13 @@ struct frame_entry {
 void frame_add(struct log_epochs *epochs, struct log_lane *lane, uint16_t partition, uint32_t sequence,
                const struct frame_entry *entry, bool has_seen_more);
 
+/* Visits what has been added to an operation, in that order. */
+void frame_each_added(const struct log_chunks *operation,
+                      void (*visit)(void *context, uint16_t partition, const struct frame_entry *entry),
+                      void *context);
+
+#define FRAME_ENTRY_OVERHEAD 32 /* bytes: about half of what an entry needs in a lane, a sorter and a frame */
+
 /* ---- frames ---- */
 
 struct frame_batch {
@@ -64,6 +71,7 @@ struct frame {
     struct frame_batch *batches; /* NULL once it has been applied, and in this node's own */
     _Atomic uint32_t pending;    /* batches that shards still have */
     _Atomic bool is_damaged;     /* a batch was dropped */
+    _Atomic bool needs_repair;   /* a barrier names changes of its own origin that no frame has brought */
     /* The cluster thread's: */
     uint32_t references;
     bool is_sealed;

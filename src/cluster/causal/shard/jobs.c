@@ -81,6 +81,7 @@ static bool can_apply_batch(struct peers_shard *own, const struct outlook *outlo
         const bool is_change = entry.kind == FRAME_CHANGE;
         if (!is_change && entry.kind != FRAME_BARRIER) continue;
         if (is_change && will_cover(cluster, outlook, p, reader.last_dot)) continue;
+        if (!is_change && !outlook) peers_bulk_note_barrier(own, batch, entry.seen, *last_dot);
         if ((is_change && is_held) || !will_have_seen(cluster, outlook, p, entry.seen, *last_dot))
             return false;
         if (!crdt_can_unfold(cluster->partitions[p].crdt, outlook ? &outlook->gained[p] : NULL, entry.seen))
