@@ -82,6 +82,24 @@ static struct footprint of_restore(const struct command_context *ctx)
     return of_storing(to.partition, module.type, expanded_bytes(fields));
 }
 
+/* Only a lower bound is certain: the largest source. */
+static struct footprint of_union(const struct command_context *ctx)
+{
+    const bool is_sorted = ctx->command->handler == cmd_zunionstore;
+    int64_t count = ctx->argc - 2;
+    uint64_t bytes = 0;
+    struct entry entry;
+    if (is_sorted && (!number_parse_i64(ctx->argv[2].ptr, ctx->argv[2].len, &count) || count > ctx->argc - 3))
+        count = 0;
+    for (int i = 0; i < count; i++) {
+        if (!footprint_peek(ctx, ctx->argv[2 + is_sorted + i], ctx->db, &entry)) continue;
+        const enum item_type type = item_type(entry.item);
+        if (type != ITEM_SET && !(is_sorted && type == ITEM_ZSET)) return (struct footprint){0};
+        if (entry_memory(&entry) > bytes) bytes = entry_memory(&entry);
+    }
+    return (struct footprint){.allocated_bytes = bytes, .recorded_bytes = bytes, .needs_its_keys = true};
+}
+
 static struct footprint of_dumps(const struct command_context *ctx)
 {
     struct footprint footprint = {.needs_its_keys = true};
@@ -152,6 +170,7 @@ struct footprint command_footprint(const struct command_context *ctx)
     struct entry from;
     const bool is_migrate = !(command->flags & (COMMAND_COPIES | COMMAND_DENYOOM));
     if (command->handler == cmd_restore) return of_restore(ctx);
+    if (command->handler == cmd_sunionstore || command->handler == cmd_zunionstore) return of_union(ctx);
     if (is_migrate || command->handler == cmd_dump) return of_dumps(ctx);
     if (!(command->flags & COMMAND_COPIES) ||
         command->categories & (COMMAND_CATEGORY_JSON | COMMAND_CATEGORY_BLOOM))
