@@ -378,11 +378,11 @@ static void check_saved_parts(const struct look *look)
                         !has_seen(&look->seen, &writes[id]);
     for (enum write_kind kind = MEMBER; kind <= PIECE; kind++) check_sequence(look, kind, may_show);
     for (uint32_t id = look->key->first_id; id <= look->all->last_id; id++) {
+        if (may_show[id] && writes[id].kind == INCREMENT) most += id; /* even if it is removed later */
         if (!may_show[id] || !is_never_removed[id]) continue;
         const bool is_owed = has_seen(&look->seen, &writes[id]);
         if (is_owed && writes[id].kind != INCREMENT) fail(look, "lacks", id);
         if (is_owed) least += id;
-        if (writes[id].kind == INCREMENT) most += id;
     }
     const uint32_t sum = first_number(part_of(look, INCREMENT));
     if (sum < least) fail(look, "should have a sum of at least", least);
