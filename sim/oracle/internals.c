@@ -11,14 +11,15 @@
 #include "persist/archive/coverage.h"
 #include "persist/wal/log.h"
 #include "shard/inspect.h"
+#include "shard/meter/stats.h"
 #include "shard/take.h"
 #include "sim/oracle/units.h"
 #include "telemetry/recorder.h"
 #include "store/last_changes.h"
 
 /* Of heap, when there are no keys, and what clients take is left out: the fixed structures, and room for the rest. */
-#define HEAP_NODE  (135312 + PARTITION_COUNT * 16 * (int64_t)sizeof(struct keyspace))
-#define HEAP_SHARD 23228 /* and shard_inspect_size() */
+#define HEAP_NODE  (130892 + PARTITION_COUNT * 16 * (int64_t)sizeof(struct keyspace))
+#define HEAP_SHARD (COMMAND_COUNT_MAX * (int64_t)sizeof(struct command_stats)) /* and shard_inspect_size() */
 #define HEAP_ARCHIVE                                                                                         \
     (700000 + 4 * (int64_t)sizeof(struct coverage)) /* three manifests and its own; without its objects */
 #define HEAP_REQUESTS  (3 << 20)                    /* that wait for a receiver */
