@@ -10,7 +10,7 @@
 #define LEAVERS    4
 #define VISITS_MAX 8192
 #define GRACE_US   300000
-#define OVERDUE_US 600000 /* a shorter cut passes for a lost packet */
+#define OVERDUE_US 600000   /* a shorter cut passes for a lost packet */
 #define CALM_US    10000000 /* links and the home may need so long after a fault */
 #define PAUSE_MS   900
 #define PLAY_TRIES 50
@@ -194,6 +194,9 @@ static void on_step(struct process *process, int actor)
 static bool may_be_delayed(const struct run *run, const struct visit *visit)
 {
     const int64_t since_us = visit->sent_us - CALM_US;
+    /* Under causal order, a command on home keys waits for the repair that a large operation needs. */
+    if (run->plan.settings.causal && run->plan.limits.operation_bytes < LIMIT_MOST(operation_bytes))
+        return true;
     if (!nemesis_had_only_cuts(run, since_us)) return true;
     return nemesis_was_cut(run, since_us) &&
            (visit->has_other_waits || run_now_us(run) < visit->left_us + OVERDUE_US + GRACE_US);
