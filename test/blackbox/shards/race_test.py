@@ -540,6 +540,23 @@ def stopped_while_resharding(t):
     server.process = None
 
 
+@suite.test
+def large_operations_beside_small_ones(t):
+    script = "local x = string.rep('x', 60000) for i = 1, 400 do redis.call('SET', KEYS[1], i .. x) end"
+    with Cluster(t, 2, ['--maxmemory', '20mb', '--appendonly', 'yes']) as cluster:
+        clients = [cluster.nodes[node].conn(timeout=servers.PATIENCE_S) for node in (1, 1, 2)]
+        for c, key in zip(clients, 'abc'):
+            c.send([('SET', 'small', 1), ('EVAL', script, 1, key), ('SET', 'small', 2), ('WAIT', 1, 0)])
+        equal([[c.read() for _ in range(4)][-1] for c in clients], [(':', 1)] * 3)
+        for server in cluster.nodes.values():
+            equal([server.conn()('GETRANGE', key, 0, 3) for key in 'abc'], [b'400x'] * 3)
+            equal(b'peers get them by a repair' in server.log(), True)
+        for node in list(cluster.nodes):
+            server = cluster.nodes.pop(node)
+            server.stop()
+            equal(servers.REPORTS.search(server.log()), None, server.log_tail(100))
+
+
 def unable():
     """None, or why ThreadSanitizer does not run here."""
     with tempfile.TemporaryDirectory() as folder:
