@@ -3,8 +3,8 @@
  *
  * Its changes are dropped from the lane. The frame gets a barrier for each of their partitions instead, and
  * then the operation's other entries. So a peer applies nothing later to these partitions, and does not
- * acknowledge the frame, before it has repaired them. Only shards can serve a repair, so they stay during a
- * stop until the linked peers have done that.
+ * acknowledge the frame, before it has repaired them, which it does together (repair/pass.c). Only shards can
+ * serve a repair, so they stay during a stop until the linked peers have done that.
  *
  * Tests: test/blackbox/memory/large_operations_test.py, `weft-sim --pieces`. */
 #include "cluster/shard/peers.h"
@@ -16,13 +16,13 @@
 
 #define CHECK_BYTES (256U << 10) /* between two looks at the free memory */
 
-/* The lane and the frame each have a copy. Half of the backlog is for frames that arrive (replog.c), and what
- * is free of the other half may be used. */
+/* The lane and the frame each have a copy, and a third is allowed for the links and for freed buffers. Half
+ * of the backlog is for frames that arrive (replog.c), and what is free of the other half may be used. */
 static bool fits(struct peers_shard *own, struct partition *partition)
 {
     const int64_t spare =
         atomic_load(&own->cluster->backlog_limit) / 2 - (int64_t)cluster_memory_bytes(own->cluster);
-    const int64_t needed = 2 * (int64_t)own->change_bytes + persist_buffered_bytes(shard_node(own->shard));
+    const int64_t needed = 3 * (int64_t)own->change_bytes + persist_buffered_bytes(shard_node(own->shard));
     memory_account(own->shard, partition);
     return headroom_has_room(own->shard, needed - (spare > 0 ? spare : 0));
 }
