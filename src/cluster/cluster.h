@@ -264,9 +264,10 @@ struct cluster {
     struct cluster_check checks[ORIGIN_NODES];
     _Atomic uint64_t checking; /* node IDs */
     _Atomic uint64_t members, silent, away, presumed;
-    _Atomic uint32_t members_round;  /* rises after these three have changed */
-    _Atomic uint32_t drop_round;     /* rises when batches that wait have to be dropped */
-    _Atomic uint64_t first_exchange; /* receivers with a lower number are cancelled */
+    _Atomic uint32_t members_round;     /* rises after these three have changed */
+    _Atomic uint32_t drop_round;        /* rises when batches that wait have to be dropped */
+    _Atomic uint64_t first_exchange;    /* receivers with a lower number are cancelled */
+    _Atomic uint64_t joinable_exchange; /* see parcel.joins_later */
     struct cluster_position positions[ORIGINS_MAX];
     struct causal_shared causal;
     struct spread_shared spread;

@@ -254,6 +254,7 @@ struct repair_pass {
     struct cluster_link *link;  /* NULL also while it waits for its source to reconnect */
     bool is_anti_entropy, has_failed, has_progress, has_stalled;
     bool has_begun;                 /* an exchange */
+    bool joins_together;            /* the exchanges that begin now wait for each other */
     bool has_caches;                /* anti-entropy includes partitions in which keys were evicted */
     uint64_t received_before;       /* bytes, on all links */
     uint64_t stream_bytes_before;   /* of `link` */
@@ -488,6 +489,8 @@ uint64_t publish_heard_nodes(const struct cluster_thread *t); /* linked, or hear
 
 /* ---- repair/catch_up.c: others' reports ---- */
 void catch_up_take_report(struct cluster_link *link, struct replog *log, struct vector_report *report);
+/* Its next frame, if that lacks the changes of a large operation (stream/shard/bulk.c); or NULL. */
+const struct frame *catch_up_find_unsent(const struct replog *log);
 bool catch_up_is_stalled(const struct cluster_thread *t, const struct cluster_link *link);
 
 /* ---- repair/route.c ---- */

@@ -323,7 +323,10 @@ static void watch_check(struct cluster_thread *t, unsigned node)
     /* An origin that has ended may have named changes that died with it. */
     bool is_in_the_way =
         !cluster_is_current(t, sender) || (source && source->node == node && source != sender);
-    if (is_in_the_way) abandon_check(t, node);
+    /* A report that was collected around a large operation may name only some of its partitions. */
+    const struct frame *unsent = t->repair.route ? NULL : catch_up_find_unsent(sender);
+    if (is_in_the_way || (unsent && unsent->position > vectors_own_position(check->report)))
+        abandon_check(t, node);
 }
 
 static void catch_up_step(struct cluster_thread *t)
@@ -354,12 +357,10 @@ static bool has_received_all(const struct cluster_thread *t, const struct vector
     return true;
 }
 
-/* The sender has left changes out of a frame that its report names. */
-static bool names_unsent(const struct replog *sender, const struct vector_report *report)
+const struct frame *catch_up_find_unsent(const struct replog *log)
 {
-    const struct frame *next = sender->applied < sender->count ? replog_at(sender, sender->applied) : NULL;
-    return next && atomic_load(&next->needs_repair) && next->position > sender->complete &&
-           next->position <= vectors_own_position(report);
+    const struct frame *next = log->applied < log->count ? replog_at(log, log->applied) : NULL;
+    return next && atomic_load(&next->needs_repair) && next->position > log->complete ? next : NULL;
 }
 
 bool catch_up_is_stalled(const struct cluster_thread *t, const struct cluster_link *link)
@@ -369,7 +370,8 @@ bool catch_up_is_stalled(const struct cluster_thread *t, const struct cluster_li
     if (!check->report || check->report->alias != link->log->alias ||
         t->gateways.barred & node_id_bit(link->log->node))
         return false;
-    if (names_unsent(link->log, check->report)) return true;
+    const struct frame *unsent = catch_up_find_unsent(link->log);
+    if (unsent && unsent->position <= vectors_own_position(check->report)) return true;
     const bool is_far = t->distances.far & node_id_bit(link->log->node);
     const int64_t since_us = is_far && link->opened_us > check->progress_us && t->repair.link != link
                                  ? link->opened_us

@@ -47,7 +47,7 @@ enum parcel_kind {
     PARCEL_SKIPPED,
     PARCEL_FAILED, /* the bytes say why */
     PARCEL_STALE,  /* it was staged, and has to be made again */
-    PARCEL_STAGED, /* it waits before its join (causal/causal.h); one of the four above follows */
+    PARCEL_STAGED, /* it waits before its join (causal.h, `joins_later`); one of the four above follows */
 };
 
 struct parcel {
@@ -60,6 +60,7 @@ struct parcel {
     bool is_optional; /* PARCEL_OPEN: it is for anti-entropy. PARCEL_ABORT: the source only declines that */
     /* PARCEL_START, PARCEL_COMPARE: the exchange avoids keeping these waiting for a round trip. */
     bool yields_to_clients, yields_to_frames;
+    bool joins_later; /* PARCEL_START: once `joinable_exchange` has reached its number */
     size_t len;
     char bytes[];
 };

@@ -234,6 +234,7 @@ static bool start_exchange(struct cluster_thread *t, unsigned p)
                                           (uint16_t)p, ++t->exchanges, SLICE(""));
     if (!parcel) return false;
     parcel->yields_to_clients = link_is_long(pass->link);
+    parcel->joins_later = pass->joins_together;
     parcel->yields_to_frames = parcel->yields_to_clients && !bitmap_has(&pass->wanted, p);
     struct bitmap256 partition = {0};
     bitmap_add(&partition, p);
@@ -300,6 +301,30 @@ static bool awaits_newer_report(struct cluster_thread *t)
     return true;
 }
 
+/* A large operation may have moved data between partitions. If the removal were joined before the rest has
+ * arrived, the data would be lost with its source. A causal node has its own rule. */
+static bool must_join_together(const struct cluster_thread *t, const struct bitmap256 *lacking)
+{
+    const unsigned count = bitmap_count(lacking);
+    if (t->shared->is_causal || count < 2 || count > EXCHANGES_LEAST) return false;
+    for (const struct replog *log = t->all_logs; log; log = log->next)
+        if (catch_up_find_unsent(log)) return true;
+    return false;
+}
+
+static void join_if_all_staged(struct cluster_thread *t, struct bitmap256 lacking)
+{
+    struct repair_pass *pass = &t->repair;
+    if (t->shared->is_causal || bitmap_is_empty(&pass->staged) || pass->has_failed ||
+        !bitmap_is_empty(&pass->running) || !bitmap_is_empty(&pass->parked) ||
+        !bitmap_covers(bitmap_or(pass->tried, pass->staged), lacking))
+        return;
+    atomic_store(&t->shared->joinable_exchange, t->exchanges);
+    pass->running = pass->staged;
+    pass->staged = (struct bitmap256){0};
+    cluster_visit(t, pass->running);
+}
+
 static bool catch_up(struct cluster_thread *t)
 {
     struct repair_pass *pass = &t->repair;
@@ -316,7 +341,9 @@ static bool catch_up(struct cluster_thread *t)
     pass->has_stalled |= is_stalled && causal_stages(t);
     if (pass->has_stalled && awaits_newer_report(t)) return false;
     if (!bitmap_is_empty(&pass->running) && t->now_us > pass->refreshed_us + REFRESH_US) park(t);
+    pass->joins_together = must_join_together(t, &lacking);
     if (!bitmap_is_empty(&pass->tried) || is_stalled || pass->has_stalled) start_exchanges(t, lacking);
+    join_if_all_staged(t, lacking);
     /* The partitions that have failed wait for the next pass, and do not hold up the others. */
     return pass->has_failed && bitmap_is_empty(&pass->running) && bitmap_covers(pass->tried, lacking);
 }

@@ -103,6 +103,21 @@ def a_table_is_replaced_at_once_on_all_members(t):
 
 
 @suite.test
+def a_renamed_value_survives_its_writer(t):
+    for order, old, new in ('eventual', 'k0', 'k1'), ('eventual', 'k1', 'k0'), ('causal', 'k0', 'k1'):
+        with Cluster(t, 2, [*NODE, '--consistency', order]) as cluster:
+            c, reader = (cluster.nodes[node].conn(timeout=300) for node in (1, 2))
+            for first in range(0, FIELDS, 1000):
+                c('RPUSH', old, *map(value, range(first, first + 1000)))
+            equal([c('WAIT', 1, 0), c('RENAME', old, new)], [1, b'OK'])
+            true(BY_REPAIR in cluster.nodes[1].log(), 'it did not fit')
+            wait_until(lambda: not reader('EXISTS', old), 300, 'the peer has removed the old name', 0.001)
+            cluster.lose(1)
+            wait_until(lambda: reader('EXISTS', new), 20, 'the peer has the new name')
+            equal([reader('LLEN', new), reader('LINDEX', new, -1)], [FIELDS, value(FIELDS - 1)])
+
+
+@suite.test
 def wait_counts_a_holder_only_when_it_has_the_value(t):
     with Cluster(t, 3, [*NODE, '--topology', 'partitioned']) as cluster:
         c = cluster.nodes[1].conn(timeout=300)

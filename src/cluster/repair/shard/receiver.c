@@ -91,7 +91,8 @@ void peers_receiver_open(struct peers_shard *own, struct cluster_partition *part
     /* An exchange that stays open holds no writes on account of eviction (R3). */
     const bool awaits_causes =
         own->cluster->is_causal && !(atomic_load(&own->cluster->causal.joins) & CAUSAL_MAY_JOIN);
-    exchange->stays_open = parcel->kind == PARCEL_START && (awaits_causes || parcel->yields_to_clients);
+    exchange->stays_open =
+        parcel->kind == PARCEL_START && (awaits_causes || parcel->yields_to_clients || parcel->joins_later);
     (exchange->stays_open ? repair_receiver_stay_open : repair_receiver_stop_before_join)(exchange->receiver);
     exchange->number = parcel->exchange;
     exchange->first = parcel;
@@ -242,11 +243,14 @@ static void run_staged(struct peers_shard *own, unsigned p)
     struct cluster_exchange *exchange = part->receiver;
     const bool needs_order = own->cluster->is_causal && has_news(part);
     const bool needs_events = atomic_load(&own->cluster->events.listeners[p]) && has_news(part);
+    const bool awaits_others =
+        exchange->first->joins_later && exchange->number > atomic_load(&own->cluster->joinable_exchange);
     /* A handover that has begun meanwhile would drop these changes without their being confirmed. */
     const bool is_sealed = shared_has(&own->cluster->spread.ignored, p);
     if (is_sealed || ((needs_order || needs_events) && exchange->first->kind == PARCEL_COMPARE)) {
         end_receiver(own, part, PARCEL_SKIPPED);
-    } else if (needs_order && !peers_causal_may_join(own->cluster, exchange->first->route->node)) {
+    } else if (awaits_others ||
+               (needs_order && !peers_causal_may_join(own->cluster, exchange->first->route->node))) {
         if (!exchange->is_reported)
             exchange->is_reported = exchange_answer(own, exchange->first, PARCEL_STAGED, SLICE(""));
     } else if (peers_repair_can_join(part)) {
