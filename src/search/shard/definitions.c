@@ -163,12 +163,21 @@ static bool drop(struct command_context *ctx, struct search_error *error)
 
 /* ---- aliases ---- */
 
+/* To move or delete an alias, a user must be allowed to read the index that it names. `alias` may be NULL. */
+static bool may_change_alias(const struct command_context *ctx, const struct definition *alias,
+                             struct search_error *error)
+{
+    const struct definition *index = alias ? catalog_find(ctx->shard, alias->target, false) : NULL;
+    return !index || queries_may_read(ctx, index, error);
+}
+
 static bool update_alias(struct command_context *ctx, struct search_error *error)
 {
     const struct definition *index = catalog_find(ctx->shard, ctx->argv[2], false);
     if (!index && !ctx->obeys) return search_fail(error, "Unknown index name (or name is an alias itself)");
     if (!ctx->obeys && catalog_find(ctx->shard, ctx->argv[1], false))
         return search_fail(error, "Alias conflicts with an existing index name");
+    if (!may_change_alias(ctx, catalog_find(ctx->shard, ctx->argv[1], true), error)) return false;
     return (!index || queries_may_read(ctx, index, error)) && store(ctx, &SLICE(INDEX_ALIAS), 1, 1, error);
 }
 
@@ -184,8 +193,7 @@ static bool delete_alias(struct command_context *ctx, struct search_error *error
 {
     const struct definition *alias = catalog_find(ctx->shard, ctx->argv[1], true);
     if (!alias) return is_lenient(ctx) || search_fail(error, "Alias does not exist");
-    const struct definition *index = catalog_find(ctx->shard, alias->target, false);
-    return (!index || queries_may_read(ctx, index, error)) && erase(ctx, alias, error);
+    return may_change_alias(ctx, alias, error) && erase(ctx, alias, error);
 }
 
 /* ---- locks ---- */

@@ -358,6 +358,16 @@ def a_user_needs_all_keys_of_the_index(t):
 
 
 @suite.test
+def a_user_cannot_move_the_alias_of_an_index_that_it_may_not_read(t):
+    c = t.start([]).conn()
+    for command in (TAGS, 'FT.CREATE all SCHEMA g TAG', 'FT.ALIASADD theirs all', 'FT.ALIASADD own i',
+                    'ACL SETUSER app on nopass +@search %R~k:*', 'AUTH app x', 'FT.ALIASUPDATE own i'):
+        equal(c(command), b'OK')
+    for command in 'FT.ALIASUPDATE theirs i', 'FT.ALIASDEL theirs', 'FT.ALIASUPDATE own all', 'FT.SEARCH theirs *':
+        check_error(c, command, 'NOPERM')
+
+
+@suite.test
 def info_does_not_wait_for_a_build(t):
     """With one shard, the build gets only a few slices between the two commands."""
     c = t.start([], shards=1).conn()
