@@ -68,19 +68,19 @@ static void reset_key(struct run *run, int db, struct slice key)
 static int reset_evicted(struct run *run, const char *prefix)
 {
     struct buffer taken = *apps_evicted_keys(run);
-    const struct evicted_key *keys = (const void *)taken.begin;
+    struct evicted_key *keys = (void *)taken.begin;
     int count = 0;
     *apps_evicted_keys(run) = (struct buffer){0};
     for (size_t i = 0; i < buffer_len(&taken) / sizeof *keys; i++) {
         const struct slice name = {keys[i].name, keys[i].len};
         const bool is_home = run->plan.settings.home == HOME_ALL || slice_begins(name, "h:");
-        if (is_home || !slice_begins(name, prefix)) {
+        if (is_home || !slice_begins(name, prefix))
             buffer_append(apps_evicted_keys(run), &keys[i], sizeof *keys);
-        } else {
-            reset_key(run, keys[i].db, name);
-            count++;
-        }
+        else
+            keys[count++] = keys[i];
     }
+    /* Other checkers run meanwhile, and need the rest of the list. */
+    for (int i = 0; i < count; i++) reset_key(run, keys[i].db, (struct slice){keys[i].name, keys[i].len});
     buffer_free(&taken);
     return count;
 }
