@@ -88,6 +88,19 @@ static void tell_importer(struct cluster_link *link)
     send_message(link, ADMISSION_IMPORTER, importer, 0);
 }
 
+/* A process that both tables name was not replaced: it has met both nodes, as when a new cluster forms from
+ * parts that have each served alone. */
+static int count_replaced(const struct link_greeting *node, const struct link_greeting *peer)
+{
+    const uint64_t common = node->admission.members & peer->admission.members;
+    int count = 0;
+    for (unsigned id = 0; id < ORIGIN_NODES; id++)
+        count += common & node_id_bit(id) && id != origin_node(node->origin) &&
+                 (node->admission.processes[id] != peer->admission.processes[id] ||
+                  MUTANT(forming_cluster_refuses_node));
+    return count;
+}
+
 /* A minority that imports a file while it is cut off merges with its cluster instead. So does a majority
  * that has only lost its disks, as the old one may then have the only data. */
 static bool is_old_disk(const struct link_greeting *node, const struct link_greeting *peer)
@@ -95,9 +108,8 @@ static bool is_old_disk(const struct link_greeting *node, const struct link_gree
     if (MUTANT(old_disk_is_admitted)) return false;
     const struct admission_greeting *old = &node->admission;
     const struct admission_greeting *restored = &peer->admission;
-    const uint64_t replaced = old->members & restored->members & ~node_id_bit(origin_node(node->origin));
     return old->cluster_id && old->cluster_id < restored->cluster_id && old->importer < restored->importer &&
-           2 * __builtin_popcountll(replaced) > __builtin_popcountll(old->members);
+           2 * count_replaced(node, peer) > __builtin_popcountll(old->members);
 }
 
 /* ---- duplicate IDs ---- */
@@ -185,8 +197,13 @@ static void open_vetted_links(struct cluster_thread *t)
 void admission_greet(struct cluster_link *link)
 {
     const struct cluster_thread *t = link->thread;
-    link->own.admission = (struct admission_greeting){t->admission->stamp, t->admission->importer,
-                                                      t->status->table.cluster_id, t->status->nodes};
+    const struct member_table *table = &t->status->table;
+    link->own.admission = (struct admission_greeting){.stamp = t->admission->stamp,
+                                                      .importer = t->admission->importer,
+                                                      .cluster_id = table->cluster_id,
+                                                      .members = t->status->nodes};
+    for (unsigned id = 0; id < ORIGIN_NODES; id++)
+        link->own.admission.processes[id] = (uint16_t)(table->entries[id].origin / ORIGIN_NODES);
 }
 
 /* The membership closes a link to this process itself, or to whoever has inherited a member's address. */

@@ -25,6 +25,7 @@
 
 #include "base/buffer.h"
 #include "base/slice.h"
+#include "crdt/lattice/dot.h"
 #include "io/io.h"
 
 /* Part of a greeting. All zeros before protocol 12. */
@@ -32,6 +33,7 @@ struct admission_greeting {
     uint64_t stamp;
     uint64_t importer;            /* the stamp of the last process that has imported data into its cluster */
     uint64_t cluster_id, members; /* of its member table */
+    uint16_t processes[ORIGIN_NODES]; /* some bits of each member's origin in that table */
 } __attribute__((packed));
 
 struct admission_link {
