@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "cluster/settings/settings.h"
 #include "shard/control.h"
 #include "sim/nemesis/nemesis.h"
 
@@ -190,10 +191,16 @@ static void check_clocks(struct run *run)
     }
 }
 
+/* A node that serves still holds its clients back until it has heard the settings of all linked peers. */
+static bool has_ended_start(const struct process *process)
+{
+    return process_serves(process) && settings_are_ready(process->node->shards[0]);
+}
+
 static void on_tick(struct run *run)
 {
     struct edits *edits = edits_of(run);
-    FOR_RUNNING(process, run) edits->machines[process->index].has_served |= process_serves(process);
+    FOR_RUNNING(process, run) edits->machines[process->index].has_served |= has_ended_start(process);
     if (edits->open && edits->open->kind == EDIT) {
         const bool has_served = edits->open_on->up && edits->machines[edits->open_on->index].has_served;
         if (has_served || process_is_gone(edits->open_on))

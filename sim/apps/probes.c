@@ -13,7 +13,7 @@
 
 #include "sim/apps/placement/placement.h"
 
-#define UNNOTICED_US 5500000 /* until a node gives up a silent link, and says so */
+#define UNNOTICED_US 5200000 /* until a node gives up a silent link, and says so */
 #define BOUND_US     10000000
 #define PERIOD_US    500000
 #define KINDS        4 /* of keys: a home key, and ordinary ones in different partitions */
@@ -231,9 +231,10 @@ static void check_majority(struct run *run, int64_t since_us)
 static bool may_seem_healthy(const struct process *process, int64_t since_us)
 {
     struct run *run = process->run;
-    /* It cannot know of a new cut yet, and the probes may have missed the moment since the one before. */
+    /* It could not know of a new cut when it was last asked, which is one period ago, and the probes may
+     * have missed the moment since the cut before. */
     const int64_t cut_at_us = condition_of(process)->cut_at_us;
-    const bool has_new_cut = cut_at_us && cut_at_us > run_now_us(run) - UNNOTICED_US;
+    const bool has_new_cut = cut_at_us && cut_at_us > run_now_us(run) - PERIOD_US - UNNOTICED_US;
     return run_exempts(run, EXEMPT_HEALTH_NOISE, nemesis_of(run)->noise_until_us > since_us) ||
            run_exempts(run, EXEMPT_HEALTH_NEW_CUT, has_new_cut);
 }

@@ -76,10 +76,16 @@ static void send_all(struct shard *shard, struct settings *settings)
 
 /* ---- the service. Other shards than the first only delay commands during the start ---- */
 
+bool settings_are_ready(const struct shard *shard)
+{
+    const struct settings *settings = settings_of(shard);
+    return !settings || !settings->is_shared || atomic_load(&settings->is_ready);
+}
+
 static void start(struct shard *shard)
 {
     const struct settings *settings = settings_of(shard);
-    const bool delays = settings && settings->is_shared && !atomic_load(&settings->is_ready);
+    const bool delays = !settings_are_ready(shard);
     *(bool *)service_state(shard, &settings_service) = delays;
     service_set_active(shard, &settings_service, delays || (settings && shard_index(shard) == 0));
     service_set_gate(shard, &settings_service, delays);

@@ -41,6 +41,7 @@ void settings_close(struct settings *settings); /* may be NULL */
 /* ---- questions ---- */
 
 bool settings_are_shared(const struct shard *shard); /* any shard */
+bool settings_are_ready(const struct shard *shard);  /* the start is over, and clients no longer wait */
 /* Has this node yet to store or apply an entry? It may stay true until the next tick. Any shard. */
 bool settings_are_pending(const struct shard *shard);
 /* Has the user been changed on some member? Then this node's files may be outdated. */
