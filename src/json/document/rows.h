@@ -110,6 +110,9 @@ struct json_writer {
     const struct origins *origins; /* NULL outside the merge: no row moves, and no text has holes */
     uint64_t hash_seed;
     bool failed; /* no memory: nothing changes any more, and the document can only be freed */
+    /* Called for each row that a removal looks at, so that a merge can pause. May be NULL. */
+    void (*count_row)(void *context);
+    void *context;
 };
 
 /* Puts a row at its index, with the item in place of its text. The item may have holes and stubs, or be of

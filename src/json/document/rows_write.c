@@ -215,15 +215,17 @@ uint64_t json_rows_open(struct json_writer *w, uint32_t index)
 
 /* Returns the span's first opened row, behind which the span then begins. Its `inner` is 0 if there is
  * none. */
-static __attribute__((noinline)) struct json_row take_opened(const struct value *document,
+static __attribute__((noinline)) struct json_row take_opened(const struct json_writer *w,
                                                              struct json_span *span)
 {
     struct list_iter iter;
     struct slice bytes;
     struct json_row row = {0};
-    list_iter_seek(document, span->first, &iter);
-    while (!row.inner && span->first < span->end && list_iter_next(&iter, &bytes))
+    list_iter_seek(w->document, span->first, &iter);
+    while (!row.inner && span->first < span->end && list_iter_next(&iter, &bytes)) {
         row = json_row_decode(bytes, span->first++);
+        if (w->count_row) w->count_row(w->context);
+    }
     return row;
 }
 
@@ -231,7 +233,7 @@ static void remove_group(struct json_writer *w, uint64_t group)
 {
     if (!group || w->failed) return;
     struct json_span shown = json_rows_span(w->document, ROW_SHOWN, group);
-    while (shown.first < shown.end) remove_group(w, take_opened(w->document, &shown).inner);
+    while (shown.first < shown.end) remove_group(w, take_opened(w, &shown).inner);
     remove_span(w, (struct json_span){json_rows_first(w->document, ROW_HEADER, group), shown.end});
     remove_span(w, json_rows_span(w->document, ROW_INDEX, group));
     for (enum json_role role = ROW_KEPT; role <= ROW_LOST;) {
@@ -269,7 +271,7 @@ void json_rows_remove(struct json_writer *w, uint32_t index, uint32_t count)
     if (indexed.end - indexed.first == count) remove_span(w, indexed);
     for (uint32_t i = 0; indexed.end - indexed.first > count && i < count; i++)
         unindex_member(w, &header, json_row_at(w->document, index + i));
-    while (rest.first < rest.end) remove_inner(w, take_opened(w->document, &rest));
+    while (rest.first < rest.end) remove_inner(w, take_opened(w, &rest));
     list_remove(w->document, index - (header.is_indexed && first.role > ROW_INDEX), count);
     remove_inner(w, first);
 }

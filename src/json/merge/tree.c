@@ -7,10 +7,19 @@
 
 #define NO_INDEX UINT32_MAX
 
+static void count_row(void *crdt)
+{
+    crdt_count_cell(crdt);
+}
+
 struct json_writer json_writer_of(const struct nested *n)
 {
-    const struct crdt *crdt = n->k->crdt;
-    return (struct json_writer){n->value, crdt->origins, crdt->partition->env->hash_seed, false};
+    struct crdt *crdt = n->k->crdt;
+    return (struct json_writer){.document = n->value,
+                                .origins = crdt->origins,
+                                .hash_seed = crdt->partition->env->hash_seed,
+                                .count_row = count_row,
+                                .context = crdt};
 }
 
 static uint32_t index_of(const struct site *site, const struct json_row *row)
