@@ -254,7 +254,7 @@ struct repair_pass {
     struct cluster_link *link;  /* NULL also while it waits for its source to reconnect */
     bool is_anti_entropy, has_failed, has_progress, has_stalled;
     bool has_begun;                 /* an exchange */
-    bool joins_together;            /* the exchanges that begin now wait for each other */
+    struct bitmap256 together;      /* the partitions whose exchanges wait for each other */
     bool has_caches;                /* anti-entropy includes partitions in which keys were evicted */
     uint64_t received_before;       /* bytes, on all links */
     uint64_t stream_bytes_before;   /* of `link` */

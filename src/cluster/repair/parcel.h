@@ -58,8 +58,10 @@ struct parcel {
     enum parcel_kind kind;
     uint16_t partition;
     bool is_optional; /* PARCEL_OPEN: it is for anti-entropy. PARCEL_ABORT: the source only declines that */
+    bool needs_idle;  /* PARCEL_COMPARE: the partition was chosen because both reports had the same vector, */
+    uint64_t idle_digest; /* ... and this is the digest of the source's */
     /* PARCEL_START, PARCEL_COMPARE: the exchange avoids keeping these waiting for a round trip. */
-    bool yields_to_clients, yields_to_frames;
+    bool yields_to_clients;
     bool joins_later; /* PARCEL_START: once `joinable_exchange` has reached its number */
     size_t len;
     char bytes[];

@@ -234,8 +234,11 @@ static bool start_exchange(struct cluster_thread *t, unsigned p)
                                           (uint16_t)p, ++t->exchanges, SLICE(""));
     if (!parcel) return false;
     parcel->yields_to_clients = link_is_long(pass->link);
-    parcel->joins_later = pass->joins_together;
-    parcel->yields_to_frames = parcel->yields_to_clients && !bitmap_has(&pass->wanted, p);
+    parcel->joins_later = bitmap_has(&pass->together, p);
+    const struct vector_report *theirs = pass->link->log->report;
+    parcel->needs_idle = pass->is_anti_entropy && !bitmap_has(&pass->wanted, p);
+    if (parcel->needs_idle && theirs)
+        parcel->idle_digest = vector_digest(&t->shared->crdt.origins, theirs->parts[p].seen);
     struct bitmap256 partition = {0};
     bitmap_add(&partition, p);
     if (!pass->is_anti_entropy && !causal_stages(t)) withheld_note_repair(t, partition);
@@ -301,28 +304,36 @@ static bool awaits_newer_report(struct cluster_thread *t)
     return true;
 }
 
-/* A large operation may have moved data between partitions. If the removal were joined before the rest has
- * arrived, the data would be lost with its source. A causal node has its own rule. */
-static bool must_join_together(const struct cluster_thread *t, const struct bitmap256 *lacking)
+/* A large operation may have moved data between its partitions. If the removal were joined before the rest
+ * has arrived, the data would be lost with its source. A causal node joins all partitions at once anyway. */
+static struct bitmap256 find_together(const struct cluster_thread *t, struct bitmap256 lacking)
 {
-    const unsigned count = bitmap_count(lacking);
-    if (t->shared->is_causal || count < 2 || count > EXCHANGES_LEAST) return false;
-    for (const struct replog *log = t->all_logs; log; log = log->next)
-        if (catch_up_find_unsent(log)) return true;
-    return false;
+    struct bitmap256 together = {0};
+    for (const struct replog *log = t->all_logs; log && !t->shared->is_causal; log = log->next) {
+        if (!catch_up_find_unsent(log)) continue;
+        for (size_t i = log->applied; i < log->count; i++) {
+            const struct frame *frame = replog_at(log, i);
+            if (!frame->batches || !atomic_load(&frame->needs_repair)) continue;
+            for (uint32_t b = 0; b < frame->batch_count; b++)
+                bitmap_add(&together, frame->batches[b].partition);
+        }
+    }
+    together = bitmap_and(together, lacking);
+    return bitmap_count(&together) > 1 ? together : (struct bitmap256){0};
 }
 
-static void join_if_all_staged(struct cluster_thread *t, struct bitmap256 lacking)
+static void join_if_all_staged(struct cluster_thread *t)
 {
     struct repair_pass *pass = &t->repair;
+    const struct bitmap256 working = bitmap_and(pass->running, pass->together);
     if (t->shared->is_causal || bitmap_is_empty(&pass->staged) || pass->has_failed ||
-        !bitmap_is_empty(&pass->running) || !bitmap_is_empty(&pass->parked) ||
-        !bitmap_covers(bitmap_or(pass->tried, pass->staged), lacking))
+        !bitmap_is_empty(&working) || !bitmap_is_empty(&pass->parked) ||
+        !bitmap_covers(bitmap_or(pass->tried, pass->staged), pass->together))
         return;
     atomic_store(&t->shared->joinable_exchange, t->exchanges);
-    pass->running = pass->staged;
+    cluster_visit(t, pass->staged);
+    pass->running = bitmap_or(pass->running, pass->staged);
     pass->staged = (struct bitmap256){0};
-    cluster_visit(t, pass->running);
 }
 
 static bool catch_up(struct cluster_thread *t)
@@ -341,9 +352,9 @@ static bool catch_up(struct cluster_thread *t)
     pass->has_stalled |= is_stalled && causal_stages(t);
     if (pass->has_stalled && awaits_newer_report(t)) return false;
     if (!bitmap_is_empty(&pass->running) && t->now_us > pass->refreshed_us + REFRESH_US) park(t);
-    pass->joins_together = must_join_together(t, &lacking);
+    pass->together = find_together(t, lacking);
     if (!bitmap_is_empty(&pass->tried) || is_stalled || pass->has_stalled) start_exchanges(t, lacking);
-    join_if_all_staged(t, lacking);
+    join_if_all_staged(t);
     /* The partitions that have failed wait for the next pass, and do not hold up the others. */
     return pass->has_failed && bitmap_is_empty(&pass->running) && bitmap_covers(pass->tried, lacking);
 }

@@ -122,10 +122,12 @@ void peers_add_barrier(struct peers_shard *own, unsigned partition);
 #define PEERS_BULK_LEAST (LIMIT(operation_bytes) < 1U << 20 ? LIMIT(operation_bytes) : 1U << 20)
 /* `change_bytes` has grown by `bytes`, and exceeds that. True: the change stays out of the lane. */
 bool peers_bulk_takes(struct peers_shard *own, struct partition *partition, uint64_t bytes);
+/* Does a barrier of another node's frame name changes of that node which the partition lacks? Only a repair
+ * brings those. `last_dot` is of a change that the batch has yet to apply before the barrier, or 0.
+ * `gained` is what the partition is about to get, or NULL. */
+bool peers_bulk_is_lacking(const struct peers_shard *own, const struct frame_batch *batch, struct slice seen,
+                           uint64_t last_dot, const struct vector *gained);
 /* If `is_bulk`, before and after the lane's operation ends: */
-/* Of another node's frame. `last_dot` is of a change that the batch has yet to apply before it, or 0. */
-void peers_bulk_note_barrier(const struct peers_shard *own, const struct frame_batch *batch,
-                             struct slice seen, uint64_t last_dot);
 void peers_bulk_seal(struct peers_shard *own);
 void peers_bulk_end(struct peers_shard *own);
 bool peers_bulk_delays_stop(const struct shard *shard);

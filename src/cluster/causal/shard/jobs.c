@@ -25,6 +25,7 @@ struct stops {
 struct outlook {
     struct vector gained[PARTITION_COUNT];
     struct bitmap256 staged;
+    bool lacks_bulk; /* a large operation has followed the repair, and no frame brings its changes */
 };
 
 static void use(struct peers_shard *own, struct causal_job *job, struct bitmap256 used)
@@ -67,9 +68,18 @@ static bool can_remove(struct peers_shard *own, const struct outlook *outlook, u
     return crdt_can_apply_removal(own->cluster->partitions[p].crdt, entry->bytes, entry->seen);
 }
 
+static void note_barrier(const struct peers_shard *own, struct outlook *outlook,
+                         const struct frame_batch *batch, struct slice seen, uint64_t last_dot)
+{
+    const struct vector *gained = outlook ? &outlook->gained[batch->partition] : NULL;
+    if (!peers_bulk_is_lacking(own, batch, seen, last_dot, gained)) return;
+    atomic_store(&batch->frame->needs_repair, true);
+    if (outlook) outlook->lacks_bulk = true;
+}
+
 /* A repair's receiver holds back other nodes' changes until it has joined. */
-static bool can_apply_batch(struct peers_shard *own, const struct outlook *outlook,
-                            const struct frame_batch *batch, uint64_t *last_dot)
+static bool can_apply_batch(struct peers_shard *own, struct outlook *outlook, const struct frame_batch *batch,
+                            uint64_t *last_dot)
 {
     const struct cluster *cluster = own->cluster;
     const unsigned p = batch->partition;
@@ -81,7 +91,7 @@ static bool can_apply_batch(struct peers_shard *own, const struct outlook *outlo
         const bool is_change = entry.kind == FRAME_CHANGE;
         if (!is_change && entry.kind != FRAME_BARRIER) continue;
         if (is_change && will_cover(cluster, outlook, p, reader.last_dot)) continue;
-        if (!is_change && !outlook) peers_bulk_note_barrier(own, batch, entry.seen, *last_dot);
+        if (!is_change) note_barrier(own, outlook, batch, entry.seen, *last_dot);
         if ((is_change && is_held) || !will_have_seen(cluster, outlook, p, entry.seen, *last_dot))
             return false;
         if (!crdt_can_unfold(cluster->partitions[p].crdt, outlook ? &outlook->gained[p] : NULL, entry.seen))
@@ -197,7 +207,8 @@ static enum causal_outcome foresee(struct peers_shard *own, struct causal_job *j
         step->is_applied = !is_stopped(&stops, step) && can_apply(own, outlook, step->frame);
         if (!step->is_applied) stop_at(&stops, step);
     }
-    return will_have_report(cluster, outlook, job->target) ? CAUSAL_DONE : CAUSAL_WAITS;
+    if (will_have_report(cluster, outlook, job->target)) return CAUSAL_DONE;
+    return outlook->lacks_bulk ? CAUSAL_STALE : CAUSAL_WAITS;
 }
 
 static void join_repair(struct peers_shard *own, struct causal_job *job)

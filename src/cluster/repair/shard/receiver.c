@@ -6,6 +6,7 @@
 
 #include "base/mutant.h"
 #include "cluster/events/shard/service.h"
+#include "crdt/lattice/vector.h"
 #include "crdt/partition/doubt/doubt.h"
 #include "crdt/partition/notices.h"
 
@@ -55,6 +56,17 @@ static bool refresh(struct peers_shard *own, struct cluster_exchange *exchange, 
     return true;
 }
 
+/* After a removal that the source has yet to hear of, it would send all of the removed key. */
+static bool is_worth_comparing(struct peers_shard *own, const struct cluster_partition *part,
+                               const struct parcel *parcel)
+{
+    if (crdt_is_shrinking(part->crdt)) return false;
+    if (!parcel->needs_idle || MUTANT(compares_changed_partition)) return true;
+    buffer_clear(&own->scratch);
+    crdt_export_seen(part->crdt, &own->scratch);
+    return vector_digest(&own->cluster->crdt.origins, buffer_contents(&own->scratch)) == parcel->idle_digest;
+}
+
 void peers_receiver_open(struct peers_shard *own, struct cluster_partition *part, struct parcel *parcel)
 {
     const struct cluster_check *check = &own->cluster->checks[parcel->route->node];
@@ -64,7 +76,7 @@ void peers_receiver_open(struct peers_shard *own, struct cluster_partition *part
     }
     peers_repair_give_up(own, parcel->partition, "another has begun");
     if (shared_has(&own->cluster->spread.ignored, parcel->partition) ||
-        (parcel->kind == PARCEL_COMPARE && crdt_is_shrinking(part->crdt))) {
+        (parcel->kind == PARCEL_COMPARE && !is_worth_comparing(own, part, parcel))) {
         send_result(own, parcel, PARCEL_SKIPPED, NULL);
         return;
     }
@@ -264,7 +276,7 @@ static bool is_in_the_way(const struct cluster_partition *part)
 {
     const struct parcel *first = part->receiver->first;
     return first->kind == PARCEL_COMPARE && part->receiver->status < REPAIR_STAGED &&
-           ((first->yields_to_frames && part->queues) ||
+           ((first->yields_to_clients && first->needs_idle && part->queues) ||
             (first->yields_to_clients && peers_repair_holds_writes(part)));
 }
 

@@ -74,8 +74,9 @@ bool peers_apply_batch(struct peers_shard *own, struct frame_batch *batch, bool 
             result = crdt_has_seen(crdt, entry.seen) || MUTANT(barrier_is_ignored) ? CRDT_KNOWN : CRDT_WAITS;
         else if (!batch->frame->is_history)
             publish(own->shard, &entry);
-        if (result == CRDT_WAITS && entry.kind == FRAME_BARRIER)
-            peers_bulk_note_barrier(own, batch, entry.seen, 0);
+        if (result == CRDT_WAITS && entry.kind == FRAME_BARRIER &&
+            peers_bulk_is_lacking(own, batch, entry.seen, 0, NULL))
+            atomic_store(&batch->frame->needs_repair, true);
         if (result == CRDT_WAITS || result == CRDT_NO_MEMORY) break;
         if (entry.kind == FRAME_BARRIER && entry.bytes.len && !is_unheld)
             peers_take_notice(own, batch, &entry);
