@@ -18,6 +18,9 @@
 /* A bit for the old patterns, and one for the new. */
 enum key_class { KEY_ORDINARY, KEY_LEAVES_HOME, KEY_ENTERS_HOME, KEY_AT_HOME };
 
+/* Of some set of names: how many are home keys. */
+enum home_extent { HOME_HAS_NONE, HOME_MAY_HAVE_SOME, HOME_HAS_ALL };
+
 struct home_pattern {
     struct slice text;
     size_t literal_len; /* so many of its first bytes stand for themselves */

@@ -204,6 +204,13 @@ bool headroom_is_exceeded(const struct shard *shard)
            memory_excess(shard) > (int64_t)share_bytes(SHARE_EVICTION_LAG, shard->config.maxmemory_bytes);
 }
 
+uint64_t headroom_free_bytes(const struct shard *shard)
+{
+    const int64_t excess = memory_excess(shard);
+    if (!claim_is_bounded(shard)) return UINT64_MAX;
+    return excess < 0 ? (uint64_t)-excess : 0;
+}
+
 bool headroom_can_evict(struct shard *shard)
 {
     uint16_t busy;

@@ -40,6 +40,7 @@ bool headroom_has_room(const struct shard *shard, int64_t bytes); /* now, for a 
 
 /* For work that takes memory in small steps, such as building an index: does it have to stop for now? */
 bool headroom_is_exceeded(const struct shard *shard);
+uint64_t headroom_free_bytes(const struct shard *shard); /* below maxmemory; UINT64_MAX: there is no limit */
 bool headroom_can_evict(struct shard *shard); /* so that waiting helps. The shard holds no partition */
 
 #endif

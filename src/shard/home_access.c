@@ -74,7 +74,11 @@ unsigned home_use_of_request(const struct home_keys *keys, const struct session 
 const struct bitmap256 *home_visible(const struct command_context *ctx)
 {
     static const struct bitmap256 all = {{UINT64_MAX, UINT64_MAX, UINT64_MAX, UINT64_MAX}};
-    return home_has_everything(ctx->home_keys) && command_lists_keys(ctx->command) ? &all : ctx->served;
+    if (!ctx->home_keys || !command_lists_keys(ctx->command)) return ctx->served;
+    const bool has_all =
+        home_has_everything(ctx->home_keys) ||
+        (!ctx->in_script && home_has_index(ctx->shard, ctx->home_keys, ctx->command, ctx->argv));
+    return has_all ? &all : ctx->served;
 }
 
 /* The home's own keys include uncommitted ones, so a listing there is a read like any other. A script on
@@ -95,13 +99,38 @@ bool home_spares_prefix(const struct home_keys *keys, struct slice prefix)
     return true;
 }
 
+enum home_extent home_extent_of_prefix(const struct home_keys *keys, struct slice prefix)
+{
+    if (home_spares_prefix(keys, prefix)) return HOME_HAS_NONE;
+    for (unsigned i = 0; !keys->has_moving && i < keys->count; i++) {
+        const struct home_pattern *pattern = &keys->patterns[i];
+        if (pattern->is_prefix && prefix.len >= pattern->literal_len &&
+            memcmp(prefix.ptr, pattern->text.ptr, pattern->literal_len) == 0)
+            return HOME_HAS_ALL;
+    }
+    return HOME_MAY_HAVE_SOME;
+}
+
+static enum home_extent extent_of_index(const struct shard *shard, const struct home_keys *keys,
+                                        struct slice name)
+{
+    if (keys->has_all) return keys->has_moving ? HOME_MAY_HAVE_SOME : HOME_HAS_ALL;
+    for (const struct service *const *at = shard_node(shard)->services; *at; at++)
+        if ((*at)->home_extent) return (*at)->home_extent(shard, keys, name);
+    return HOME_MAY_HAVE_SOME;
+}
+
 bool home_is_spared(const struct shard *shard, const struct home_keys *keys, const struct command *command,
                     const struct slice *argv)
 {
-    if (!(command->categories & COMMAND_CATEGORY_SEARCH) || keys->has_all) return false;
-    for (const struct service *const *at = shard_node(shard)->services; *at; at++)
-        if ((*at)->spares_home) return (*at)->spares_home(shard, keys, argv[1]);
-    return false;
+    return command->categories & COMMAND_CATEGORY_SEARCH &&
+           extent_of_index(shard, keys, argv[1]) == HOME_HAS_NONE;
+}
+
+bool home_has_index(const struct shard *shard, const struct home_keys *keys, const struct command *command,
+                    const struct slice *argv)
+{
+    return command->flags & COMMAND_SEARCHES && extent_of_index(shard, keys, argv[1]) == HOME_HAS_ALL;
 }
 
 static const char *refusal(const struct command_context *ctx, unsigned use)

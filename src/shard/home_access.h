@@ -49,6 +49,10 @@ unsigned home_use_of_request(const struct home_keys *keys, const struct session 
 const struct bitmap256 *home_visible(const struct command_context *ctx);
 /* Is every key that begins with `prefix` an ordinary key? It may say no although all are. */
 bool home_spares_prefix(const struct home_keys *keys, struct slice prefix);
+enum home_extent home_extent_of_prefix(const struct home_keys *keys, struct slice prefix);
+/* Is it a query of an index that can have only home keys? */
+bool home_has_index(const struct shard *shard, const struct home_keys *keys, const struct command *command,
+                    const struct slice *argv);
 /* For a command with HOME_LISTED or HOME_FLUSHED. True: it is limited to an index without home keys. */
 bool home_is_spared(const struct shard *shard, const struct home_keys *keys, const struct command *command,
                     const struct slice *argv);

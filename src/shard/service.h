@@ -64,8 +64,9 @@ struct service {
     /* Before the handler of a request with COMMAND_SEARCHES, with its locks. False: it has a session.job, and
      * is prepared again after that. The other search commands: see lock_for_index() in dispatch/lock.c. */
     bool (*prepare)(struct command_context *ctx);
-    /* True: no key of the index with this name or alias can match these patterns. It needs no lock. */
-    bool (*spares_home)(const struct shard *shard, const struct home_keys *keys, struct slice index);
+    /* How many keys of the index with this name or alias can match these patterns. It needs no lock. */
+    enum home_extent (*home_extent)(const struct shard *shard, const struct home_keys *keys,
+                                    struct slice index);
     /* A command has changed the session's subscriptions. Locks are held. */
     void (*subscriptions_changed)(struct session *session);
     /* tracking_invalidate() for a client of another node. It must only buffer: locks are held. */

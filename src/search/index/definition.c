@@ -20,9 +20,7 @@ static bool compile(struct definition *self)
         return true;
     }
     struct search_args args = {self->words + 1, self->words + self->word_count, &self->problem};
-    if (!schema_parse(&self->schema, &args, &self->arena)) return strncmp(self->problem.text, "OOM", 3) != 0;
-    self->needs_text = search_alloc(&self->arena, self->schema.field_count, sizeof *self->needs_text);
-    return self->needs_text != NULL;
+    return schema_parse(&self->schema, &args, &self->arena) || strncmp(self->problem.text, "OOM", 3) != 0;
 }
 
 struct definition *definition_create(struct slice code)

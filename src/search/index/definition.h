@@ -7,6 +7,20 @@
 
 #include "search/schema/schema.h"
 
+/* Sets of TEXT fields (shard/text_fields.c). Fields whose numbers differ by 64 are indexed together. */
+struct text_fields {
+    uint64_t indexed;
+    uint64_t on_trial;              /* some of those */
+    uint64_t trial_room_bytes;      /* below maxmemory, when that began */
+    uint64_t refused[8];            /* the last trials that have failed */
+    uint64_t room_bytes, kept_keys; /* of the very last */
+};
+
+static inline uint64_t text_field_bit(uint16_t number)
+{
+    return UINT64_C(1) << number % 64;
+}
+
 struct definition {
     _Atomic uint32_t references;
     bool is_alias;
@@ -19,8 +33,7 @@ struct definition {
     /* An index that came from another server may use what weft lacks. It is kept, and cannot be queried. */
     struct search_error problem;
     struct schema schema;
-    /* By field. A cache never queries its text, so that is indexed only from the first query on it. */
-    bool *needs_text;
+    struct text_fields text;
     struct search_arena arena;
 };
 

@@ -66,7 +66,7 @@ static bool add_words(struct reader *reader, struct slice text)
 {
     const struct extraction *to = reader->to;
     struct slice word;
-    if (!to->index->needs_text[reader->number]) return true;
+    if (!(to->index->text.indexed & text_field_bit(reader->number))) return true;
     if (!text.len) return add_term(reader, text);
     while (text_next_word(&text, &to->tools->word, &word))
         if (!text_is_stop_word(to->index->schema.stop_words, word) && !add_term(reader, word)) return false;

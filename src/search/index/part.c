@@ -90,7 +90,7 @@ static void free_tables(struct index_part *part)
     index_free(&part->memory, part->chains, part->chain_count * sizeof *part->chains);
     part->segments = NULL;
     part->chains = NULL;
-    part->segment_count = part->chain_count = part->first_open = 0;
+    part->segment_count = part->chain_count = part->first_open = part->most_records = 0;
     CHECK(part->memory.bytes == 0);
 }
 
@@ -212,6 +212,7 @@ int64_t part_put(struct index_part *part, struct slice key, uint64_t version, st
     segment->indexed[doc / 64] |= (uint64_t)(result == DOCUMENT_OK) << doc % 64;
     part->version = segment->version = version;
     count_document(part, segment, doc, 1);
+    if (count_records(part) > part->most_records) part->most_records = count_records(part);
     link_slot(part, part->first_open << SEGMENT_BITS | doc);
     set_expiry(part, part->first_open << SEGMENT_BITS | doc, &document);
     return PUT_WORK + (int64_t)len;
@@ -228,6 +229,11 @@ bool part_set_expiry(struct index_part *part, const struct document *document, s
 }
 
 /* ---- all of it ---- */
+
+bool part_is_sparse(const struct index_part *part)
+{
+    return count_records(part) < part->most_records / 2;
+}
 
 void part_relocate_segment(struct index_part *part, uint32_t number)
 {

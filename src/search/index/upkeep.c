@@ -11,6 +11,9 @@
 #define MARKS_BYTES_PER_KEY 8U
 #define MARKS_KEPT          256U
 #define SCAN_WORK           8
+/* A smaller part is not worth a scan of all keys, however sparse it is. */
+#define SPARSE_BYTES         (4U << 10)
+#define SPARSE_BYTES_PER_KEY 16U
 
 struct upkeep {
     struct derived derived;
@@ -269,10 +272,19 @@ enum upkeep_result upkeep_update(struct partition *partition, const struct defin
     return (*part)->index ? UPKEEP_DONE : UPKEEP_NO_MEMORY;
 }
 
+static bool is_wasteful(const struct index_part *part)
+{
+    return part->index && part_is_sparse(part) &&
+           part->memory.bytes >
+               SPARSE_BYTES + SPARSE_BYTES_PER_KEY * partition_keys(part->memory.partition, 0);
+}
+
 bool upkeep_tidy(struct partition *partition, struct upkeep_step *step)
 {
     struct upkeep *self = upkeep_of(partition);
     index_marked(self, step);
+    EACH_PART(part, self)
+        if (step->may_build && is_wasteful(part)) discard(self, part);
     for (uint32_t i = 0; i < self->part_count;) {
         if (self->parts[i].index) {
             i++;

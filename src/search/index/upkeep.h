@@ -3,7 +3,8 @@
  * The store's hook (store/derived.h) removes a deleted key at once, and only *marks* a written one, since a
  * command may change it many times. Marked keys are indexed at the end of the iteration, or by a query that
  * comes first. A part is built by a scan in slices. When a flush, a failed allocation or too many marks make
- * it useless, it is *discarded*: freed in slices, and built anew. So indexing never fails a write.
+ * it useless, it is *discarded*: freed in slices, and built anew. So indexing never fails a write. The same
+ * shrinks a part that has lost most of its documents.
  *
  * Work is counted in units of about 10 ns. Threading: the partition's holder. */
 #ifndef WEFT_SEARCH_INDEX_UPKEEP_H

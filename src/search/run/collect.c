@@ -7,15 +7,13 @@
 #define OFFER_WORK 3
 #define MORE_HITS  8U /* times as many, after too many have become stale */
 
-void run_begin(struct run *run, struct partition *const *partitions, struct index_tools *tools,
-               bool *needs_more_text)
+void run_begin(struct run *run, struct partition *const *partitions, struct index_tools *tools)
 {
     struct matcher *matcher = &run->matcher;
     run->visit_count = keyspace_count(partitions);
     run->visits = search_alloc(&run->arena, run->visit_count, sizeof *run->visits);
-    bool works = run->visits &&
-                 (run->request.verb == VERB_INFO || matcher_init(matcher, &run->request, run->index,
-                                                                 partitions[0]->env, tools, needs_more_text));
+    bool works = run->visits && (run->request.verb == VERB_INFO ||
+                                 matcher_init(matcher, &run->request, run->index, partitions[0]->env, tools));
     if (works && matcher->scored_count) {
         run->scores = search_alloc(&run->arena, SEGMENT_DOCS, sizeof *run->scores);
         works = run->scores != NULL;

@@ -12,7 +12,6 @@ struct planner {
     const struct definition *index;
     const struct store_env *env;
     struct index_tools *tools;
-    bool needs_more_text;
     unsigned depth;
 };
 
@@ -23,10 +22,7 @@ static bool plan_term(struct planner *planner, const struct query_node *node, bo
     struct slice stem;
     plan->hash = term_hash(planner->env, node->term.text);
     if (planner->index->schema.fields[node->fields[0]].kind != FIELD_TEXT) return true;
-    for (uint16_t i = 0; i < node->field_count; i++) {
-        if (planner->index->needs_text[node->fields[i]]) continue;
-        planner->index->needs_text[node->fields[i]] = planner->needs_more_text = true;
-    }
+    for (uint16_t i = 0; i < node->field_count; i++) matcher->text_fields |= text_field_bit(node->fields[i]);
     if (node->term.match == MATCH_STEM) {
         if (!stem_word(&planner->tools->stemmers, matcher->request->language, node->term.text, &stem))
             return false;
@@ -64,16 +60,14 @@ static bool plan_node(struct planner *planner, const struct query_node *node, do
 }
 
 bool matcher_init(struct matcher *matcher, const struct search_request *request,
-                  const struct definition *index, const struct store_env *env, struct index_tools *tools,
-                  bool *needs_more_text)
+                  const struct definition *index, const struct store_env *env, struct index_tools *tools)
 {
-    struct planner planner = {matcher, index, env, tools, false, 0};
+    struct planner planner = {matcher, index, env, tools, 0};
     const struct query *query = &request->query;
     matcher->request = request;
     matcher->plans = search_alloc(matcher->arena, query->node_count, sizeof *matcher->plans);
     const bool works = matcher->plans && plan_node(&planner, query->root, 1, false, 1) &&
                        (!query->knn || plan_node(&planner, query->knn, 1, false, 1));
-    *needs_more_text = planner.needs_more_text;
     if (!works) return false;
     matcher->stack = search_alloc(matcher->arena, 2 * (size_t)planner.depth, sizeof *matcher->stack);
     matcher->list = search_alloc(matcher->arena, SEGMENT_DOCS, sizeof *matcher->list);

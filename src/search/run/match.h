@@ -36,8 +36,9 @@ struct matcher {
     struct node_plan *plans;          /* by node ID */
     const struct query_node **scored; /* the words that add to the score */
     size_t scored_count;
-    uint64_t documents; /* of the index, when its statistics were taken */
-    struct docs *stack; /* two for each level of the tree */
+    uint64_t text_fields; /* those that have to be indexed */
+    uint64_t documents;   /* of the index, when its statistics were taken */
+    struct docs *stack;   /* two for each level of the tree */
     struct buffer ids, places;
     bool has_failed; /* no memory */
     /* The segment at hand. */
@@ -48,10 +49,9 @@ struct matcher {
     uint16_t *list; /* for docs_list(), of one user at a time */
 };
 
-/* Also sets index->needs_text, and *needs_more_text if that changes. False: no memory. */
+/* False: no memory. */
 bool matcher_init(struct matcher *matcher, const struct search_request *request,
-                  const struct definition *index, const struct store_env *env, struct index_tools *tools,
-                  bool *needs_more_text);
+                  const struct definition *index, const struct store_env *env, struct index_tools *tools);
 void matcher_free(struct matcher *matcher);
 void matcher_enter(struct matcher *matcher, struct partition *partition, const struct segment *segment,
                    struct upkeep_step *step);

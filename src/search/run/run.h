@@ -77,9 +77,8 @@ bool run_give_up(struct run *run);
 
 /* ---- collect.c ---- */
 
-/* With all partitions held. If it sets *needs_more_text, the index's parts have to be discarded. */
-void run_begin(struct run *run, struct partition *const *partitions, struct index_tools *tools,
-               bool *needs_more_text);
+/* With all partitions held. Visits need an index that has the matcher's `text_fields`. */
+void run_begin(struct run *run, struct partition *const *partitions, struct index_tools *tools);
 /* UPKEEP_DONE: the stage has seen the partition as it is now. UPKEEP_NO_MEMORY: the run has failed. */
 enum upkeep_result run_visit(struct run *run, struct partition *partition, struct upkeep_step *step);
 /* After all partitions were visited in RUN_STATISTICS. */

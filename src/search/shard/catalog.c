@@ -46,25 +46,36 @@ void catalog_discard_parts(struct shard *shard, const struct definition *index)
     KEYSPACE_EACH(partition, shard_node(shard)->partitions) upkeep_discard(partition, index);
 }
 
-/* ---- home keys ---- */
-
-bool catalog_spares_home(const struct definition *index, const struct home_keys *keys)
+void catalog_warn(const struct shard *shard, char *line)
 {
-    for (size_t i = 0; definition_has_parts(index) && i < index->schema.prefix_count; i++)
-        if (!home_spares_prefix(keys, index->schema.prefixes[i])) return false;
-    return true;
+    const struct node_host *host = &shard_node(shard)->host;
+    for (char *at = line; *at; at++)
+        if ((unsigned char)*at < ' ') *at = '?';
+    if (host->log) host->log(host->context, CONFIG_LOG_WARNING, line);
 }
 
-bool catalog_name_spares_home(const struct shard *shard, const struct home_keys *keys, struct slice name)
+/* ---- home keys ---- */
+
+enum home_extent catalog_home_extent(const struct definition *index, const struct home_keys *keys)
 {
-    if (!catalog_is_current(shard)) return false;
+    if (!definition_has_parts(index)) return HOME_HAS_NONE;
+    const enum home_extent first = home_extent_of_prefix(keys, index->schema.prefixes[0]);
+    for (size_t i = 1; i < index->schema.prefix_count; i++)
+        if (home_extent_of_prefix(keys, index->schema.prefixes[i]) != first) return HOME_MAY_HAVE_SOME;
+    return first;
+}
+
+enum home_extent catalog_home_extent_of_name(const struct shard *shard, const struct home_keys *keys,
+                                             struct slice name)
+{
+    if (!catalog_is_current(shard)) return HOME_MAY_HAVE_SOME;
     struct catalog *catalog = catalog_of(shard);
-    if (!catalog) return true;
+    if (!catalog) return HOME_HAS_NONE;
     io_mutex_lock(&catalog->lock);
     const struct definition *index = catalog_resolve(shard, name);
-    const bool spares = !index || catalog_spares_home(index, keys);
+    const enum home_extent extent = index ? catalog_home_extent(index, keys) : HOME_HAS_NONE;
     io_mutex_unlock(&catalog->lock);
-    return spares;
+    return extent;
 }
 
 /* ---- changes ---- */
@@ -92,14 +103,11 @@ static struct definition *compile(struct shard *shard, const struct script_sourc
     struct definition *old = catalog_find(shard, name, source->name.ptr[1] == SOURCE_ALIAS_PREFIX[1]);
     if (old && slice_equal(old->code, source->code)) return definition_retain(old);
     struct definition *index = definition_create(source->code);
-    const struct node_host *host = &shard_node(shard)->host;
     char line[sizeof index->problem.text + 256];
-    if (!index || !index->problem.text[0] || !host->log) return index;
+    if (!index || !index->problem.text[0]) return index;
     snprintf(line, sizeof line, "The search index '%.*s' is kept, but cannot be queried: %s",
              SEARCH_SHOWN(name), index->problem.text);
-    for (char *at = line; *at; at++)
-        if ((unsigned char)*at < ' ') *at = '?';
-    host->log(host->context, CONFIG_LOG_WARNING, line);
+    catalog_warn(shard, line);
     return index;
 }
 

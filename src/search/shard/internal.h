@@ -54,10 +54,21 @@ bool catalog_update(struct shard *shard);
 struct definition *catalog_find(const struct shard *shard, struct slice name, bool is_alias);
 struct definition *catalog_resolve(const struct shard *shard, struct slice name); /* an index or an alias */
 void catalog_discard_parts(struct shard *shard, const struct definition *index); /* all partitions are held */
-bool catalog_spares_home(const struct definition *index, const struct home_keys *keys);
+enum home_extent catalog_home_extent(const struct definition *index, const struct home_keys *keys);
 /* The same by a name or alias, without a partition. An index that does not exist has no home keys. */
-bool catalog_name_spares_home(const struct shard *shard, const struct home_keys *keys, struct slice name);
+enum home_extent catalog_home_extent_of_name(const struct shard *shard, const struct home_keys *keys,
+                                             struct slice name);
+void catalog_warn(const struct shard *shard, char *line); /* which may have an index's name */
 void catalog_free(struct node *node);
+
+/* ---- text_fields.c ---- */
+
+/* With all partitions held. False: they have not fitted a while ago. */
+bool text_fields_demand(struct shard *shard, struct definition *index, uint64_t fields,
+                        struct search_error *error);
+void text_fields_keep_if_built(const struct shard *shard, struct definition *index); /* likewise */
+void text_fields_end_trials(struct shard *shard);       /* when a build has no room. No partition is held */
+bool text_fields_lack_room(struct search_error *error); /* returns false */
 
 /* ---- definitions.c ---- */
 

@@ -81,7 +81,8 @@ bool queries_check_coverage(const struct command_context *ctx, const struct defi
         return search_fail(
             error,
             "CROSSSLOT The index has keys on several nodes. Send the command outside MULTI and scripts");
-    if (!keys || (!keys->has_moving && !ctx->hides_home) || catalog_spares_home(index, keys)) return true;
+    if (!keys || (!keys->has_moving && !ctx->hides_home)) return true;
+    if (catalog_home_extent(index, keys) == HOME_HAS_NONE) return true;
     return search_fail(
         error, keys->has_moving
                    ? "TRYAGAIN The index's keys are being moved, because cluster-home-keys has changed"
@@ -99,12 +100,20 @@ static enum upkeep_result visit(struct shard *shard, struct job *job, struct par
                                 struct upkeep_step *step)
 {
     const uint64_t bytes = partition->derived->bytes;
+    const struct text_fields *text = &job->run->index->text;
+    if (UNLIKELY(job->run->matcher.text_fields & ~text->indexed)) {
+        text_fields_lack_room(&job->run->error);
+        run_give_up(job->run);
+        return UPKEEP_NO_MEMORY;
+    }
     const enum upkeep_result result = run_visit(job->run, partition, step);
     if (UNLIKELY(partition->derived->bytes != bytes)) {
         memory_account(shard, partition);
         step->may_build = !headroom_is_exceeded(shard);
     }
-    const bool is_stalled = result == UPKEEP_NEEDS_ROOM && job->lacks_room;
+    /* A trial of text fields is about to end, and then there is room again. */
+    const bool is_stalled =
+        result == UPKEEP_NEEDS_ROOM && job->lacks_room && !(text->on_trial && job->may_wait);
     job->run->is_stalled |= is_stalled;
     /* FT.INFO reports the progress of a build that it cannot finish. */
     if (job->run->request.verb == VERB_INFO && (is_stalled || (result == UPKEEP_MORE && step->work <= 0)))
@@ -127,6 +136,7 @@ static bool visit_all(struct shard *shard, struct job *job, struct upkeep_step *
         while (result == UPKEEP_MORE && step->work > 0);
         if (result != UPKEEP_DONE) return false;
     }
+    text_fields_keep_if_built(shard, job->run->index);
     if (job->run->stage == RUN_STATISTICS)
         run_end_statistics(job->run);
     else
@@ -196,7 +206,6 @@ static enum request_verb verb_of(const struct command *command)
 static void begin_run(struct command_context *ctx, struct run *run)
 {
     const struct relay_answers *answers = relay_answers(ctx->session);
-    bool needs_more_text = false;
     run->is_part = queries_is_part(ctx);
     if (answers->lines.failed) {
         run_give_up(run);
@@ -207,9 +216,11 @@ static void begin_run(struct command_context *ctx, struct run *run)
                     "ERR WITHCURSOR cannot be used in a transaction or script that runs on another node");
         run_give_up(run);
     } else {
-        run_begin(run, ctx->partitions, &search_state(ctx->shard)->tools, &needs_more_text);
+        run_begin(run, ctx->partitions, &search_state(ctx->shard)->tools);
+        if (is_visiting(run) &&
+            !text_fields_demand(ctx->shard, run->index, run->matcher.text_fields, &run->error))
+            run_give_up(run);
     }
-    if (needs_more_text) catalog_discard_parts(ctx->shard, run->index);
 }
 
 /* NULL: there is no such index, it may not be used, or there is no memory. */

@@ -33,6 +33,13 @@ static enum upkeep_result keep_up(const struct catalog *catalog, struct partitio
     return result;
 }
 
+static bool has_trial(const struct catalog *catalog)
+{
+    for (size_t i = 0; i < catalog->count; i++)
+        if (catalog->entries[i]->text.on_trial) return true;
+    return false;
+}
+
 /* False: it is locked. */
 static bool visit(struct shard *shard, struct catalog *catalog, unsigned index, struct upkeep_step *step)
 {
@@ -44,7 +51,9 @@ static bool visit(struct shard *shard, struct catalog *catalog, unsigned index, 
     if (result != UPKEEP_MORE)
         atomic_fetch_and(&catalog->flags.words[index / 64], ~(UINT64_C(1) << index % 64));
     if (result > UPKEEP_MORE) upkeep_flag(&catalog->stalled, index);
+    const bool stalls_trial = result == UPKEEP_NEEDS_ROOM && has_trial(catalog);
     take_leave(shard, partition);
+    if (stalls_trial) text_fields_end_trials(shard);
     return true;
 }
 
@@ -124,7 +133,7 @@ const struct service search_service = {
     .free_node = catalog_free,
     .sources_changed = take_sources,
     .prepare = prepare,
-    .spares_home = catalog_name_spares_home,
+    .home_extent = catalog_home_extent_of_name,
     .due_us = due_us,
     .background = background,
     .tick = tick,

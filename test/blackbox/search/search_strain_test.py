@@ -7,6 +7,7 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import QUICK, Cluster  # noqa: E402
 from harness import Suite, equal, true, wait_for  # noqa: E402
+from homes import others, wait_home  # noqa: E402
 from peaks import check_peak  # noqa: E402
 from queries import fails  # noqa: E402
 from resp import plain  # noqa: E402
@@ -160,6 +161,72 @@ def abandoned_cursors_do_not_evict_the_cache(t):
     equal(c(query + '20000')[1], 0, 'a result of one page needs no cursor')
     c('FT.CURSOR', 'DEL', 'i', plain(replies[0])[1])
     true(c(query + '1')[1], 'there is room again')
+
+
+def fill_with_text(c, count):
+    draw = random.Random(1)
+    c('FT.CREATE i PREFIX 1 k: SCHEMA title TEXT body TEXT g TAG')
+    for first in range(0, count, 1000):
+        c.pipeline([('HSET', 'k:%d' % i, 'g', 'a', 'title', 'green', 'body',
+                     'tea ' + ' '.join('w%d' % draw.randrange(300000) for _ in range(40)))
+                    for i in range(first, first + 1000)])
+
+
+def index_bytes(server):
+    return int(server.info('modules')['search_used_memory_indexes'])
+
+
+@suite.test
+def text_that_does_not_fit_leaves_the_node_writable(t):
+    query = 'FT.SEARCH i @body:tea LIMIT 0 0'
+    for policy in 'noeviction', 'volatile-lru':
+        server = t.start(['--maxmemory', '24mb', '--maxmemory-policy', policy])
+        c = server.conn(timeout=120)
+        fill_with_text(c, 20000)
+        for _ in range(3):
+            fails(c.call(query), 'OOM', 'to index the text')
+            equal([c(COUNT), c('SET other 1')], [[20000], b'OK'])
+        equal(server.log().count(b'does not fit into maxmemory'), 1, 'it is tried once')
+        equal(c('FT.SEARCH i @title:green LIMIT 0 0'), [20000], 'a smaller field fits')
+        c('DEL', *('k:%d' % i for i in range(2000, 20000)))
+        equal(c(query), [2000])
+
+
+@suite.test
+def text_that_does_not_fit_leaves_the_home_writable(t):
+    with Cluster(t, 3, [*QUICK, '--topology', 'consistent', '--maxmemory', '24mb']) as cluster:
+        c = cluster.nodes[cluster.settle() % 3 + 1].conn(timeout=120)
+        fill_with_text(c, 20000)
+        fails(c.call('FT.SEARCH i tea'), 'OOM', 'to index the text')
+        equal([c(COUNT), c('SET other 1')], [[20000], b'OK'])
+
+
+@suite.test
+def an_index_shrinks_with_its_documents(t):
+    server = t.start([])
+    c = server.conn(timeout=120)
+    fill_with_text(c, 20000)
+    equal(c('FT.SEARCH i tea LIMIT 0 0'), [20000])
+    whole = wait_for(lambda: index_bytes(server), lambda size: size > 20000 * 40 * 30)
+    c('DEL', *('k:%d' % i for i in range(2000, 20000)))
+    wait_for(lambda: index_bytes(server), lambda size: size < whole * 0.15)
+    equal(c('FT.SEARCH i tea LIMIT 0 0'), [2000])
+
+
+@suite.test
+def an_index_of_home_keys_is_read_at_the_home(t):
+    for topology in 'active-active', 'partitioned':
+        with Cluster(t, 3, [*QUICK, '--topology', topology, '--cluster-home-keys', 'k:*']) as cluster:
+            home = wait_home(cluster)
+            near, lost = (cluster.nodes[node].conn() for node in others(cluster, home))
+            near(CREATE)
+            fill(near, 100)
+            wait_for(lambda c=lost: c.call(COUNT), counted(100))
+            cluster.network.isolate(others(cluster, home)[1])
+            fill(near, 50, first=100)
+            equal([near(COUNT), cluster.call(home, COUNT)], [[150], [150]])
+            wait_for(lambda n=others(cluster, home)[1]: cluster.info(n)['cluster_home'], '0')
+            fails(lost.call(COUNT), 'CLUSTERDOWN', 'knows no home')
 
 
 if __name__ == '__main__':

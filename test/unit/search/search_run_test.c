@@ -49,10 +49,9 @@ static struct upkeep_step whole_step(struct fixture *self)
 static struct run *begin(struct fixture *self, const char *arguments)
 {
     struct slice words[16];
-    bool needs_more_text = false;
     struct run *run = run_create(self->index, VERB_SEARCH, words, split(arguments, words), 0);
     assert_int_not_equal(run->stage, RUN_FAILED);
-    run_begin(run, self->node->partitions, &self->tools, &needs_more_text);
+    run_begin(run, self->node->partitions, &self->tools);
     return run;
 }
 
