@@ -104,12 +104,17 @@ def a_table_is_replaced_at_once_on_all_members(t):
 
 @suite.test
 def a_renamed_value_survives_its_writer(t):
+    """Over a long line, in a transaction that writes to many other partitions too."""
+    others = [('SET', 'other%d' % i, 1) for i in range(40)]
     for order, old, new in ('eventual', 'k0', 'k1'), ('eventual', 'k1', 'k0'), ('causal', 'k0', 'k1'):
         with Cluster(t, 2, [*NODE, '--consistency', order]) as cluster:
             c, reader = (cluster.nodes[node].conn(timeout=300) for node in (1, 2))
             for first in range(0, FIELDS, 1000):
                 c('RPUSH', old, *map(value, range(first, first + 1000)))
-            equal([c('WAIT', 1, 0), c('RENAME', old, new)], [1, b'OK'])
+            equal(c('WAIT', 1, 0), 1)
+            cluster.network.delay_between({1: 'a', 2: 'b'}, 0.04)
+            c.pipeline([('MULTI',), ('RENAME', old, new), *others])
+            equal(set(c('EXEC')), {b'OK'})
             true(BY_REPAIR in cluster.nodes[1].log(), 'it did not fit')
             wait_until(lambda: not reader('EXISTS', old), 300, 'the peer has removed the old name', 0.001)
             cluster.lose(1)
