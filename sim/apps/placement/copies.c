@@ -15,6 +15,7 @@
 #include "crdt/partition/internal.h"
 #include "persist/wal/log.h"
 #include "shard/take.h"
+#include "sim/nemesis/nemesis.h"
 
 #define MOVE_TICK_US 2000 /* while a partition with data moves, */
 #define FEW_ORIGINS  3
@@ -398,6 +399,17 @@ static void on_process(struct process *m, enum process_event event)
     if (event == PROCESS_WIPED) copies_disk_is_wiped(m);
 }
 
+/* The archive has no member table, so a node that is its own only seed does not know to wait for the members
+ * that it cannot reach (docs/reference/merge-limits.md). */
+static void on_log(struct process *m, const char *line)
+{
+    if (!m->run->plan.settings.seeds || m->id != 1 || !strstr(line, "Restored in ")) return;
+    FOR_PROCESSES(other, m->run) {
+        const bool is_in_reach = other->up && nemesis_are_linked(m, other, run_now_us(m->run));
+        if (other != m && other->life && !process_is_gone(other) && !is_in_reach) ledger_note_forgetting(other);
+    }
+}
+
 static void on_step(struct process *m, int actor)
 {
     if (actor < RUN_SHARDS_MAX) copies_look_at_shards(m);
@@ -420,6 +432,7 @@ static bool applies(const struct plan *plan)
 const struct checker placement_checker = {.applies = applies,
                                           .state_bytes = sizeof(struct placement),
                                           .on_process = on_process,
+                                          .on_log = on_log,
                                           .on_step = on_step,
                                           .on_tick = on_tick,
                                           .at_rest = rest_check};
