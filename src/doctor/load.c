@@ -149,7 +149,7 @@ void doctor_memory_limit(const struct doctor_case *c, struct doctor_finding *f)
     bool is_machine = !limit || (!refused && hard_limit(c, e.most) != limit);
     f->explains = CAUSE(EVICTION_WAVE);
     if (refused)
-        doctor_say(f, "The node has refused %s write%s with OOM. ", COUNT(refused), doctor_plural(refused));
+        doctor_say(f, "The node has refused %s command%s with OOM. ", COUNT(refused), doctor_plural(refused));
     doctor_say(f, "Memory use has reached %s, and %s %s.", SIZE(e.most[FIGURE_USED_BYTES]),
                is_machine ? "the machine or container has" : "maxmemory is",
                SIZE(is_machine ? c->machine_bytes : limit));
