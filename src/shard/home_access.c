@@ -74,19 +74,17 @@ unsigned home_use_of_request(const struct home_keys *keys, const struct session 
 const struct bitmap256 *home_visible(const struct command_context *ctx)
 {
     static const struct bitmap256 all = {{UINT64_MAX, UINT64_MAX, UINT64_MAX, UINT64_MAX}};
-    if (!ctx->home_keys || !command_lists_keys(ctx->command)) return ctx->served;
-    const bool has_all =
-        home_has_everything(ctx->home_keys) ||
-        (!ctx->in_script && home_has_index(ctx->shard, ctx->home_keys, ctx->command, ctx->argv));
-    return has_all ? &all : ctx->served;
+    return home_has_all_of(ctx->shard, ctx->home_keys, ctx->command, ctx->argv) ? &all : ctx->served;
 }
 
 /* The home's own keys include uncommitted ones, so a listing there is a read like any other. A script on
- * ordinary keys is not routed again if the home changes, and must not fail then. */
+ * ordinary keys is not routed again if the home changes, and must not fail then, unless it searches nothing
+ * but home keys. */
 static bool lists_at_home(const struct command_context *ctx, unsigned use)
 {
-    return use & HOME_LISTED && shard_has_mode(ctx->shard, SHARD_IS_HOME) &&
-           (!ctx->in_script || ctx->home_keys->has_all);
+    if (!(use & HOME_LISTED)) return false;
+    if (ctx->in_script && home_has_index(ctx->shard, ctx->home_keys, ctx->command, ctx->argv)) return true;
+    return shard_has_mode(ctx->shard, SHARD_IS_HOME) && (!ctx->in_script || ctx->home_keys->has_all);
 }
 
 bool home_spares_prefix(const struct home_keys *keys, struct slice prefix)
@@ -131,6 +129,13 @@ bool home_has_index(const struct shard *shard, const struct home_keys *keys, con
                     const struct slice *argv)
 {
     return command->flags & COMMAND_SEARCHES && extent_of_index(shard, keys, argv[1]) == HOME_HAS_ALL;
+}
+
+bool home_has_all_of(const struct shard *shard, const struct home_keys *keys, const struct command *command,
+                     const struct slice *argv)
+{
+    return keys && command_lists_keys(command) &&
+           (home_has_everything(keys) || home_has_index(shard, keys, command, argv));
 }
 
 static const char *refusal(const struct command_context *ctx, unsigned use)

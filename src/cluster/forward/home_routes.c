@@ -12,7 +12,7 @@ static bool belongs_to_home(const struct forward_shard *own, const struct sessio
                             const struct forward_call *call, unsigned use)
 {
     if (session->spares_home || peers_redirects(session)) return false;
-    if (home_has_index(own->shard, own->home_keys, call->command, call->argv)) return true;
+    if (searches_need_home(own, session, call)) return true;
     if (!home_has_everything(own->home_keys)) return false;
     /* Without that topology, keys stay listable while there is no home, as in earlier releases. */
     return (use & HOME_LISTED && shard_config(own->shard)->topology == CONFIG_TOPOLOGY_CONSISTENT) ||

@@ -598,6 +598,9 @@ bool searches_have_parts(const struct forward_client *client); /* after searches
 /* Returns `use`, a set of enum home_use, without what is due only to indexes that have no home keys. */
 unsigned searches_spare_home(const struct forward_shard *own, const struct session *session,
                              const struct forward_call *call, unsigned use);
+/* Does the command, or its transaction, query an index that has only home keys? */
+bool searches_need_home(const struct forward_shard *own, const struct session *session,
+                        const struct forward_call *call);
 
 /* ---- code.c ---- */
 void code_changed(struct shard *shard, enum source_kind kind, uint64_t id);

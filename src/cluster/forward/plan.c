@@ -105,12 +105,12 @@ static uint64_t watching_nodes(const struct forward_shard *own, const struct for
     return client->session->watch_count > client->session->watch_void ? forward_bit(own->self) : UINT64_MAX;
 }
 
-/* With all keys at home, a listing needs no partition. */
+/* With all its keys at home, a listing or a search needs no partition. */
 static bool needs_all_partitions(const struct forward_plan *plan, const struct forward_shard *own,
                                  const struct forward_call *call)
 {
-    const bool lists_at_home = home_has_everything(own->home_keys) && plan->home_use & HOME_NEEDED;
-    return spans_keyspace(call) && !(lists_at_home && command_lists_keys(call->command));
+    return spans_keyspace(call) && !(plan->home_use & HOME_NEEDED &&
+                                     home_has_all_of(own->shard, own->home_keys, call->command, call->argv));
 }
 
 static void plan_transaction(const struct forward_shard *own, const struct forward_client *client,

@@ -56,6 +56,16 @@ static bool lists_home_keys(const struct forward_shard *own, const struct sessio
            !home_is_spared(own->shard, own->home_keys, queued->command, queued->argv);
 }
 
+bool searches_need_home(const struct forward_shard *own, const struct session *session,
+                        const struct forward_call *call)
+{
+    const struct session_multi *multi = &session->multi;
+    if (!session->in_multi) return home_has_index(own->shard, own->home_keys, call->command, call->argv);
+    for (const struct session_queued *queued = multi->items; queued < multi->items + multi->count; queued++)
+        if (home_has_index(own->shard, own->home_keys, queued->command, queued->argv)) return true;
+    return false;
+}
+
 unsigned searches_spare_home(const struct forward_shard *own, const struct session *session,
                              const struct forward_call *call, unsigned use)
 {

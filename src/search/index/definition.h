@@ -10,10 +10,12 @@
 /* Sets of TEXT fields (shard/text_fields.c). Fields whose numbers differ by 64 are indexed together. */
 struct text_fields {
     uint64_t indexed;
-    uint64_t on_trial;              /* some of those */
-    uint64_t trial_room_bytes;      /* below maxmemory, when that began */
-    uint64_t refused[8];            /* the last trials that have failed */
-    uint64_t room_bytes, kept_keys; /* of the very last */
+    uint64_t on_trial; /* some of those */
+    struct text_refusal {
+        uint64_t fields;
+        uint64_t bytes;     /* that the index had taken when it found no more room */
+        uint64_t kept_keys; /* that the policy could not evict then */
+    } refusals[8];          /* the newest first */
 };
 
 static inline uint64_t text_field_bit(uint16_t number)

@@ -46,6 +46,7 @@ static void flag(struct upkeep *self)
 
 static void discard(struct upkeep *self, struct index_part *part)
 {
+    if (part->index) atomic_fetch_add(&self->flags->discarded_parts, 1);
     part->index = NULL;
     self->version++;
     flag(self);
@@ -293,7 +294,9 @@ bool upkeep_tidy(struct partition *partition, struct upkeep_step *step)
         if (step->work <= 0) return false;
         const int64_t work = part_free_some(&self->parts[i]);
         step->work -= work;
-        if (!work) self->parts[i] = self->parts[--self->part_count];
+        if (work) continue;
+        self->parts[i] = self->parts[--self->part_count];
+        atomic_fetch_sub(&self->flags->discarded_parts, 1);
     }
     if (self->part_count) return true;
     index_free(&self->memory, self->parts, self->capacity * sizeof *self->parts);

@@ -16,6 +16,7 @@
 /* The partitions, by index, that need upkeep. Any thread. */
 struct upkeep_flags {
     _Atomic uint64_t words[KEYSPACE_PARTITIONS_MAX / 64];
+    _Atomic int64_t discarded_parts; /* whose memory is about to be freed */
 };
 
 static inline void upkeep_flag(struct upkeep_flags *flags, unsigned index)

@@ -25,6 +25,7 @@ struct catalog {
     size_t count;
     struct upkeep_flags flags, stalled; /* the latter lack memory, and are flagged again by the next tick */
     _Atomic(struct job *) leader;       /* the query that goes on while the others wait for memory; or NULL */
+    _Atomic bool has_trial;             /* text_fields.c */
     /* These need partition 0. */
     struct cursor cursors[CURSORS_MAX];
     size_t cursor_count;
@@ -63,12 +64,12 @@ void catalog_free(struct node *node);
 
 /* ---- text_fields.c ---- */
 
-/* With all partitions held. False: they have not fitted a while ago. */
-bool text_fields_demand(struct shard *shard, struct definition *index, uint64_t fields,
-                        struct search_error *error);
-void text_fields_keep_if_built(const struct shard *shard, struct definition *index); /* likewise */
-void text_fields_end_trials(struct shard *shard);       /* when a build has no room. No partition is held */
-bool text_fields_lack_room(struct search_error *error); /* returns false */
+enum text_demand { TEXT_IS_INDEXED, TEXT_WAITS, TEXT_LACKS_ROOM };
+/* With all partitions held. TEXT_WAITS: ask again when the catalog has no trial. */
+enum text_demand text_fields_demand(struct shard *shard, struct definition *index, uint64_t fields,
+                                    bool may_wait);
+void text_fields_keep_built(const struct shard *shard); /* ends their trials. All partitions are held */
+void text_fields_take_back(struct shard *shard);        /* if a build lacks room. No partition is held */
 
 /* ---- definitions.c ---- */
 

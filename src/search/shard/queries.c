@@ -30,6 +30,7 @@ struct job {
     bool needs_locks;
     bool may_wait;   /* it is not in a transaction or script */
     bool lacks_room; /* and eviction cannot make any */
+    bool awaits_trial;
     bool covered[KEYSPACE_PARTITIONS_MAX];
 };
 
@@ -100,20 +101,12 @@ static enum upkeep_result visit(struct shard *shard, struct job *job, struct par
                                 struct upkeep_step *step)
 {
     const uint64_t bytes = partition->derived->bytes;
-    const struct text_fields *text = &job->run->index->text;
-    if (UNLIKELY(job->run->matcher.text_fields & ~text->indexed)) {
-        text_fields_lack_room(&job->run->error);
-        run_give_up(job->run);
-        return UPKEEP_NO_MEMORY;
-    }
     const enum upkeep_result result = run_visit(job->run, partition, step);
     if (UNLIKELY(partition->derived->bytes != bytes)) {
         memory_account(shard, partition);
         step->may_build = !headroom_is_exceeded(shard);
     }
-    /* A trial of text fields is about to end, and then there is room again. */
-    const bool is_stalled =
-        result == UPKEEP_NEEDS_ROOM && job->lacks_room && !(text->on_trial && job->may_wait);
+    const bool is_stalled = result == UPKEEP_NEEDS_ROOM && job->lacks_room;
     job->run->is_stalled |= is_stalled;
     /* FT.INFO reports the progress of a build that it cannot finish. */
     if (job->run->request.verb == VERB_INFO && (is_stalled || (result == UPKEEP_MORE && step->work <= 0)))
@@ -136,12 +129,19 @@ static bool visit_all(struct shard *shard, struct job *job, struct upkeep_step *
         while (result == UPKEEP_MORE && step->work > 0);
         if (result != UPKEEP_DONE) return false;
     }
-    text_fields_keep_if_built(shard, job->run->index);
+    text_fields_keep_built(shard);
     if (job->run->stage == RUN_STATISTICS)
         run_end_statistics(job->run);
     else
         run_settle(job->run, partitions, job->covered);
     return true;
+}
+
+static bool may_get_room(struct shard *shard)
+{
+    const struct catalog *catalog = catalog_of(shard);
+    return atomic_load(&catalog->has_trial) || atomic_load(&catalog->flags.discarded_parts) ||
+           headroom_can_evict(shard);
 }
 
 /* Without locks. It passes over a partition that is busy, which visit_all() then sees. True: it has come to
@@ -154,10 +154,10 @@ static bool visit_some(struct shard *shard, struct job *job, struct upkeep_step 
         if (step->work <= 0 || !may_grow(shard, job)) return false;
         if (!job->covered[job->next_partition]) continue;
         if (!take_try(shard, partition) && !take_insist(shard, partition)) continue;
-        const bool is_dropped = run->index->is_dropped;
-        const enum upkeep_result result = is_dropped ? UPKEEP_DONE : visit(shard, job, partition, step);
+        const bool is_gone = run->index->is_dropped || run->matcher.text_fields & ~run->index->text.indexed;
+        const enum upkeep_result result = is_gone ? UPKEEP_DONE : visit(shard, job, partition, step);
         take_leave(shard, partition);
-        if (result == UPKEEP_NEEDS_ROOM) job->lacks_room = !headroom_can_evict(shard);
+        if (result == UPKEEP_NEEDS_ROOM) job->lacks_room = !may_get_room(shard);
         if (result == UPKEEP_NEEDS_ROOM || result == UPKEEP_MORE) return false;
     }
     return true;
@@ -174,6 +174,7 @@ static bool step_job(struct shard *shard, struct session_job *base)
     struct run *run = job->run;
     struct upkeep_step step = begin_step(shard, 4 * FIRST_WORK);
     if (job->needs_locks) return true;
+    if (job->awaits_trial) return job->needs_locks = !atomic_load(&catalog_of(shard)->has_trial);
     if (is_visiting(run)) {
         job->needs_locks = visit_some(shard, job, &step);
     } else if (may_grow(shard, job)) {
@@ -217,9 +218,6 @@ static void begin_run(struct command_context *ctx, struct run *run)
         run_give_up(run);
     } else {
         run_begin(run, ctx->partitions, &search_state(ctx->shard)->tools);
-        if (is_visiting(run) &&
-            !text_fields_demand(ctx->shard, run->index, run->matcher.text_fields, &run->error))
-            run_give_up(run);
     }
 }
 
@@ -250,15 +248,28 @@ static struct job *create_job(struct command_context *ctx, struct search_error *
     return job;
 }
 
+static void demand_text(struct shard *shard, struct job *job)
+{
+    struct run *run = job->run;
+    const enum text_demand result =
+        text_fields_demand(shard, run->index, run->matcher.text_fields, job->may_wait);
+    job->awaits_trial = result == TEXT_WAITS;
+    if (result != TEXT_LACKS_ROOM) return;
+    search_fail(&run->error,
+                "OOM There is no room below 'maxmemory' to index the text that the query searches");
+    run_give_up(run);
+}
+
 /* True: the run is done, or has failed. */
 static bool advance(const struct command_context *ctx, struct job *job, int64_t work)
 {
     struct run *run = job->run;
     struct upkeep_step step = begin_step(ctx->shard, work);
     if (is_visiting(run) && !queries_check_coverage(ctx, run->index, &run->error)) run_give_up(run);
+    if (is_visiting(run)) demand_text(ctx->shard, job);
     for (unsigned i = 0; is_visiting(run) && i < run->visit_count; i++)
         job->covered[i] = command_covers(ctx, keyspace_at(ctx->partitions, i));
-    while (is_visiting(run) && visit_all(ctx->shard, job, &step)) {
+    while (is_visiting(run) && !job->awaits_trial && visit_all(ctx->shard, job, &step)) {
     }
     /* Its documents are read for the reply, so they have to stay locked. */
     if (run->request.verb == VERB_SEARCH && !run->is_merged) step.work = INT64_MAX;

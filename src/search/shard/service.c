@@ -33,13 +33,6 @@ static enum upkeep_result keep_up(const struct catalog *catalog, struct partitio
     return result;
 }
 
-static bool has_trial(const struct catalog *catalog)
-{
-    for (size_t i = 0; i < catalog->count; i++)
-        if (catalog->entries[i]->text.on_trial) return true;
-    return false;
-}
-
 /* False: it is locked. */
 static bool visit(struct shard *shard, struct catalog *catalog, unsigned index, struct upkeep_step *step)
 {
@@ -51,9 +44,8 @@ static bool visit(struct shard *shard, struct catalog *catalog, unsigned index, 
     if (result != UPKEEP_MORE)
         atomic_fetch_and(&catalog->flags.words[index / 64], ~(UINT64_C(1) << index % 64));
     if (result > UPKEEP_MORE) upkeep_flag(&catalog->stalled, index);
-    const bool stalls_trial = result == UPKEEP_NEEDS_ROOM && has_trial(catalog);
     take_leave(shard, partition);
-    if (stalls_trial) text_fields_end_trials(shard);
+    if (result == UPKEEP_NEEDS_ROOM) text_fields_take_back(shard);
     return true;
 }
 
@@ -84,12 +76,15 @@ static int64_t due_us(const struct shard *shard)
     return INT64_MAX;
 }
 
-/* A start loads definitions without announcing them, and an update may have lacked memory. */
+/* A start loads definitions without announcing them, and an update may have lacked memory. The client whose
+ * query has begun a trial may have left. */
 static void catch_up(struct shard *shard)
 {
     const struct bitmap256 none = {0};
-    if (catalog_is_current(shard) || !take_everything(shard)) return;
+    const bool has_trial = catalog_of(shard) && atomic_load(&catalog_of(shard)->has_trial);
+    if ((catalog_is_current(shard) && !has_trial) || !take_everything(shard)) return;
     catalog_update(shard);
+    if (has_trial) text_fields_keep_built(shard);
     take_leave_everything(shard, &none);
 }
 

@@ -13,7 +13,7 @@
 static bool is_served(const struct shard *shard, const struct command *command, const struct slice *argv,
                       int argc)
 {
-    if (home_has_everything(shard->ctx.home_keys) && command_lists_keys(command)) return true;
+    if (home_has_all_of(shard, shard->ctx.home_keys, command, argv)) return true;
     if (command_spans_keyspace(command, argv, argc))
         return shard->config.cluster_enabled || bitmap_covers(*shard->ctx.served, bitmap_all());
     return dispatch_is_served(shard, command, argv, argc);

@@ -193,6 +193,22 @@ def text_that_does_not_fit_leaves_the_node_writable(t):
 
 
 @suite.test
+def text_that_fits_is_indexed_beside_text_that_does_not(t):
+    queries = 'i @body:tea', 'i @title:green', 'small @title:green', 'i @g:{a}'
+    for order in queries, queries[::-1]:
+        server = t.start(['--maxmemory', '28mb', '--maxmemory-policy', 'noeviction'])
+        fill_with_text(server.conn(timeout=120), 20000)
+        server.conn()('FT.CREATE small PREFIX 1 k: SCHEMA title TEXT')
+        clients = {query: server.conn(timeout=120) for query in order}
+        for query, client in clients.items():
+            client.send([('FT.SEARCH %s LIMIT 0 0' % query).split()] * 5)
+        for _ in range(5):
+            fails(clients[queries[0]].read(), 'OOM', 'to index the text')
+            equal([clients[query].read() for query in queries[1:]], [counted(20000)] * 3)
+        true(server.log().count(b'does not fit into maxmemory') <= 2, 'it is not tried again and again')
+
+
+@suite.test
 def text_that_does_not_fit_leaves_the_home_writable(t):
     with Cluster(t, 3, [*QUICK, '--topology', 'consistent', '--maxmemory', '24mb']) as cluster:
         c = cluster.nodes[cluster.settle() % 3 + 1].conn(timeout=120)
@@ -225,8 +241,13 @@ def an_index_of_home_keys_is_read_at_the_home(t):
             cluster.network.isolate(others(cluster, home)[1])
             fill(near, 50, first=100)
             equal([near(COUNT), cluster.call(home, COUNT)], [[150], [150]])
+            script = "return redis.call('FT.SEARCH', 'i', '*', 'LIMIT', 0, 0)"
+            near.pipeline([('MULTI',), ('DEL', 'k:0'), COUNT.split()])
+            equal([near('EXEC'), near('EVAL', script, 1, 'k:0')], [[1, [149]], [149]])
+            fails(near.call('EVAL', script, 0), 'ERR', 'Pass a home key')
             wait_for(lambda n=others(cluster, home)[1]: cluster.info(n)['cluster_home'], '0')
             fails(lost.call(COUNT), 'CLUSTERDOWN', 'knows no home')
+            equal(lost.pipeline([('MULTI',), COUNT.split(), ('EXEC',)])[-1][0], '-')
 
 
 if __name__ == '__main__':
