@@ -5,15 +5,13 @@
 #include "session/waiter.h"
 #include "shard/take.h"
 
-/* What the home decides for all clients if it has all keys, or all of an index. A Redis Cluster client sends
- * these commands to each node, and a proxy's share of a listing is for its own node. SCRIPT and FUNCTION also
- * work without a home. */
-static bool belongs_to_home(const struct forward_shard *own, const struct session *session,
-                            const struct forward_call *call, unsigned use)
+/* What the home decides for all clients if it has all keys. A Redis Cluster client sends these commands to
+ * each node, and a proxy's share of a listing is for its own node. SCRIPT and FUNCTION also work without a
+ * home. */
+static bool belongs_to_home(const struct forward_shard *own, const struct session *session, unsigned use)
 {
-    if (session->spares_home || peers_redirects(session)) return false;
-    if (searches_need_home(own, session, call)) return true;
-    if (!home_has_everything(own->home_keys)) return false;
+    if (!home_has_everything(own->home_keys) || session->spares_home || peers_redirects(session))
+        return false;
     /* Without that topology, keys stay listable while there is no home, as in earlier releases. */
     return (use & HOME_LISTED && shard_config(own->shard)->topology == CONFIG_TOPOLOGY_CONSISTENT) ||
            (use & HOME_CODE && !(session->flags & SESSION_PROXY) && forward_can_ask(own, own->home));
@@ -24,11 +22,11 @@ unsigned home_routes_use(const struct forward_shard *own, const struct session *
 {
     if (LIKELY(!own->home_keys)) return 0;
     unsigned use = home_use_of_request(own->home_keys, session, call->command, call->argv, call->argc);
-    if (UNLIKELY(use & (HOME_LISTED | HOME_CODE)) && belongs_to_home(own, session, call, use))
-        use |= HOME_NAMED;
+    if (UNLIKELY(use & (HOME_LISTED | HOME_CODE)) && belongs_to_home(own, session, use)) use |= HOME_NAMED;
     if (UNLIKELY(use & (HOME_LISTED | HOME_FLUSHED))) use = searches_spare_home(own, session, call, use);
     if (UNLIKELY(use & HOME_PUBLISHES) && messages_need_home(own, session)) use |= HOME_NAMED;
-    return session->spares_home ? use & HOME_LISTED : use & ~(unsigned)HOME_ORDINARY;
+    use &= session->spares_home ? HOME_LISTED : ~(unsigned)HOME_ORDINARY;
+    return UNLIKELY(use & HOME_LISTED) && searches_need_home(own, session, call) ? use | HOME_NAMED : use;
 }
 
 bool home_routes_cannot_commit(const struct forward_shard *own)

@@ -60,6 +60,7 @@ bool searches_need_home(const struct forward_shard *own, const struct session *s
                         const struct forward_call *call)
 {
     const struct session_multi *multi = &session->multi;
+    if (session->spares_home && own->home != own->self) return false; /* it is a holder's part */
     if (!session->in_multi) return home_has_index(own->shard, own->home_keys, call->command, call->argv);
     for (const struct session_queued *queued = multi->items; queued < multi->items + multi->count; queued++)
         if (home_has_index(own->shard, own->home_keys, queued->command, queued->argv)) return true;

@@ -218,6 +218,16 @@ def text_that_does_not_fit_leaves_the_home_writable(t):
 
 
 @suite.test
+def a_cluster_clients_text_is_indexed_where_keys_can_be_evicted(t):
+    cache = '--maxmemory', '24mb', '--maxmemory-policy', 'allkeys-lru'
+    with Cluster(t, 3, [*QUICK, '--topology', 'consistent', '--cluster-enabled', 'yes', *cache]) as cluster:
+        home = wait_home(cluster)
+        fill_with_text(cluster.nodes[home].conn(timeout=120), 12000)
+        found, = cluster.nodes[others(cluster, home)[0]].conn(timeout=120)('FT.SEARCH i tea LIMIT 0 0')
+        true(3000 < found < 12000, 'the home has evicted some keys for the index, and %d are left' % found)
+
+
+@suite.test
 def an_index_shrinks_with_its_documents(t):
     server = t.start([])
     c = server.conn(timeout=120)
@@ -241,6 +251,7 @@ def an_index_of_home_keys_is_read_at_the_home(t):
             cluster.network.isolate(others(cluster, home)[1])
             fill(near, 50, first=100)
             equal([near(COUNT), cluster.call(home, COUNT)], [[150], [150]])
+            equal(near('FT.AGGREGATE i * GROUPBY 0 REDUCE COUNT 0 AS n WITHCURSOR'), [[1, [b'n', b'150']], 0])
             script = "return redis.call('FT.SEARCH', 'i', '*', 'LIMIT', 0, 0)"
             near.pipeline([('MULTI',), ('DEL', 'k:0'), COUNT.split()])
             equal([near('EXEC'), near('EVAL', script, 1, 'k:0')], [[1, [149]], [149]])
