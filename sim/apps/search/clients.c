@@ -29,6 +29,12 @@ static bool uses_home_keys(const struct run *run)
     return run->plan.settings.home && run->plan.seed % 3;
 }
 
+/* The queries of such an index run at the home. */
+static bool has_only_home_keys(const struct run *run, bool is_json)
+{
+    return uses_home_keys(run) && is_json && run->plan.seed % 3 == 2;
+}
+
 /* Few keys meet more conflicts. Many make queries and builds take more steps. They are left out beside a
  * large key, whose oracle cannot tell their fields from its elements. */
 static int key_count(const struct run *run)
@@ -38,8 +44,9 @@ static int key_count(const struct run *run)
 
 static void name_key(const struct run *run, bool is_json, int number, char key[SEARCH_KEY_MAX])
 {
-    snprintf(key, SEARCH_KEY_MAX, "%s%s{%s}%d", uses_home_keys(run) && number % 3 == 0 ? "h:" : "",
-             search_prefix(is_json), apps_shared_tag(run, number), number);
+    const bool is_home = has_only_home_keys(run, is_json) || (uses_home_keys(run) && number % 3 == 0);
+    snprintf(key, SEARCH_KEY_MAX, "%s%s{%s}%d", is_home ? "h:" : "", search_prefix(is_json),
+             apps_shared_tag(run, number), number);
 }
 
 /* ---- writes ---- */
@@ -175,7 +182,9 @@ static void create_index(struct app *app, bool is_json)
 {
     const char *prefix = search_prefix(is_json);
     char prefixes[32];
-    if (uses_home_keys(app->process->run))
+    if (has_only_home_keys(app->process->run, is_json))
+        snprintf(prefixes, sizeof prefixes, "1 h:%s", prefix);
+    else if (uses_home_keys(app->process->run))
         snprintf(prefixes, sizeof prefixes, "2 %s h:%s", prefix, prefix);
     else
         snprintf(prefixes, sizeof prefixes, "1 %s", prefix);
