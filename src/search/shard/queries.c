@@ -28,9 +28,9 @@ struct job {
     unsigned round;
     unsigned next_partition; /* in the steps without locks */
     bool needs_locks;
-    bool may_wait;   /* it is not in a transaction or script */
-    bool lacks_room; /* and eviction cannot make any */
-    bool awaits_trial;
+    bool may_wait;     /* it is not in a transaction or script */
+    bool lacks_room;   /* and eviction cannot make any */
+    bool awaits_trial; /* of other text fields */
     bool covered[KEYSPACE_PARTITIONS_MAX];
 };
 

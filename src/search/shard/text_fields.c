@@ -1,4 +1,4 @@
-/* Which TEXT fields are indexed. A cache never queries its text, so a field is indexed from its first query on.
+/* Which TEXT fields are indexed. A cache never queries its text, so a field's first query has it indexed.
  *
  * That query is a read, and must not leave the node full. So its fields are on *trial* until all parts are
  * built. If the build needs memory that eviction cannot free, the index goes back to the fields that it had.
