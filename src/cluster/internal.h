@@ -254,7 +254,6 @@ struct repair_pass {
     struct cluster_link *link;  /* NULL also while it waits for its source to reconnect */
     bool is_anti_entropy, has_failed, has_progress, has_stalled;
     bool has_begun;                 /* an exchange */
-    struct bitmap256 together;      /* the partitions whose exchanges wait for each other */
     bool has_caches;                /* anti-entropy includes partitions in which keys were evicted */
     uint64_t received_before;       /* bytes, on all links */
     uint64_t stream_bytes_before;   /* of `link` */
@@ -332,7 +331,7 @@ struct cluster_thread {
     struct admission_state *admission;
     struct adoption_turn *adoption;
     struct barrier_state *barrier;
-    struct cache_turns *cache_turns;
+    struct repair_state *repair_state;
     struct causal_order *causal;
     struct clock_state *clock;
     struct condition_state *condition;

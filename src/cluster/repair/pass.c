@@ -19,8 +19,10 @@
 #define WANTED_TRIES      8
 #define REFRESH_US        5000000 /* of staged exchanges, well before their sources give up */
 
-/* Anti-entropy where keys were evicted, by peer: the next partition, and when it is due. */
-struct cache_turns {
+/* What outlasts a pass. */
+struct repair_state {
+    struct bitmap256 together; /* the partitions whose exchanges wait for each other */
+    /* Anti-entropy where keys were evicted, by peer: the next partition, and when it is due. */
     uint8_t next[ORIGIN_NODES];
     int64_t due_us[ORIGIN_NODES];
     uint8_t failures[PARTITION_COUNT]; /* in a row, to fetch keys that a partner has kept */
@@ -47,8 +49,8 @@ static void choose_comparable(struct cluster_thread *t, const struct vector_repo
 {
     const bool is_independent = !eviction_is_shared(t->repair.link);
     const bool evicts = atomic_load(&t->shared->evicts);
-    const unsigned first = t->cache_turns->next[node];
-    bool has_room = t->now_us >= t->cache_turns->due_us[node];
+    const unsigned first = t->repair_state->next[node];
+    bool has_room = t->now_us >= t->repair_state->due_us[node];
     uint64_t keys = 0;
     for (unsigned i = 0; i < PARTITION_COUNT; i++) {
         const unsigned p = (first + i) % PARTITION_COUNT;
@@ -59,7 +61,7 @@ static void choose_comparable(struct cluster_thread *t, const struct vector_repo
             keys +=
                 CACHE_KEYS_LEAST + partition_count_hint(crdt_partition(t->shared->partitions[p].crdt), false);
             has_room = keys < CACHE_KEYS_MOST;
-            t->cache_turns->next[node] = (uint8_t)(p + 1);
+            t->repair_state->next[node] = (uint8_t)(p + 1);
             t->repair.has_caches = true;
         }
         bitmap_add(&t->repair.todo, p);
@@ -94,7 +96,7 @@ static void want_again(struct cluster_thread *t)
 {
     const struct repair_pass *pass = &t->repair;
     for (int p = bitmap_next(&pass->wanted, 0); p >= 0; p = bitmap_next(&pass->wanted, (unsigned)p + 1)) {
-        uint8_t *failures = &t->cache_turns->failures[p];
+        uint8_t *failures = &t->repair_state->failures[p];
         *failures = (*failures + 1) % WANTED_TRIES;
         if (*failures) shared_add(&t->shared->eviction.wanted[pass->route->node], (unsigned)p);
     }
@@ -135,9 +137,25 @@ static bool may_await_source(const struct cluster_thread *t)
     return true;
 }
 
+/* A large operation may have moved data between its partitions. If the removal were joined before the rest
+ * has arrived, the data would be lost with its source. The frame that names them may be dropped before the
+ * repair ends, to make room. A causal node joins all partitions at once anyway. */
+static void note_large_operations(struct cluster_thread *t)
+{
+    for (const struct replog *log = t->all_logs; log && !t->shared->is_causal; log = log->next) {
+        for (size_t i = log->applied; i < log->count; i++) {
+            const struct frame *frame = replog_at(log, i);
+            if (!atomic_load(&frame->needs_repair) || frame->batch_count < 2) continue;
+            for (uint32_t b = 0; b < frame->batch_count; b++)
+                bitmap_add(&t->repair_state->together, frame->batches[b].partition);
+        }
+    }
+}
+
 static void repair_pass_tick(struct cluster_thread *t)
 {
     const struct repair_pass *pass = &t->repair;
+    note_large_operations(t);
     if (!pass->route) return;
     if (pass->link && pass->link->route != pass->route)
         repair_pass_fail(t);
@@ -198,7 +216,7 @@ static void end_exchange(struct cluster_thread *t, const struct parcel *parcel)
     bitmap_drop(&pass->parked, parcel->partition);
     if (parcel->kind == PARCEL_STAGED) bitmap_add(&pass->staged, parcel->partition);
     if (parcel->kind == PARCEL_DONE) bitmap_drop(&pass->wanted, parcel->partition);
-    if (parcel->kind == PARCEL_DONE) t->cache_turns->failures[parcel->partition] = 0;
+    if (parcel->kind == PARCEL_DONE) t->repair_state->failures[parcel->partition] = 0;
     if (parcel->kind == PARCEL_STALE) bitmap_drop(&pass->tried, parcel->partition);
     pass->has_progress |= parcel->kind != PARCEL_FAILED; /* or time-outs would keep the pass alive */
     pass->exchanges += parcel->kind == PARCEL_DONE;
@@ -234,7 +252,7 @@ static bool start_exchange(struct cluster_thread *t, unsigned p)
                                           (uint16_t)p, ++t->exchanges, SLICE(""));
     if (!parcel) return false;
     parcel->yields_to_clients = link_is_long(pass->link);
-    parcel->joins_later = bitmap_has(&pass->together, p);
+    parcel->joins_later = !pass->is_anti_entropy && bitmap_has(&t->repair_state->together, p);
     const struct vector_report *theirs = pass->link->log->report;
     parcel->needs_idle = pass->is_anti_entropy && !bitmap_has(&pass->wanted, p);
     if (parcel->needs_idle && theirs)
@@ -304,31 +322,15 @@ static bool awaits_newer_report(struct cluster_thread *t)
     return true;
 }
 
-/* A large operation may have moved data between its partitions. If the removal were joined before the rest
- * has arrived, the data would be lost with its source. A causal node joins all partitions at once anyway. */
-static struct bitmap256 find_together(const struct cluster_thread *t, struct bitmap256 lacking)
-{
-    struct bitmap256 together = {0};
-    for (const struct replog *log = t->all_logs; log && !t->shared->is_causal; log = log->next) {
-        if (!catch_up_find_unsent(log)) continue;
-        for (size_t i = log->applied; i < log->count; i++) {
-            const struct frame *frame = replog_at(log, i);
-            if (!frame->batches || !atomic_load(&frame->needs_repair)) continue;
-            for (uint32_t b = 0; b < frame->batch_count; b++)
-                bitmap_add(&together, frame->batches[b].partition);
-        }
-    }
-    together = bitmap_and(together, lacking);
-    return bitmap_count(&together) > 1 ? together : (struct bitmap256){0};
-}
-
-static void join_if_all_staged(struct cluster_thread *t)
+static void join_if_all_staged(struct cluster_thread *t, struct bitmap256 lacking)
 {
     struct repair_pass *pass = &t->repair;
-    const struct bitmap256 working = bitmap_and(pass->running, pass->together);
+    const struct bitmap256 together = t->repair_state->together;
+    const struct bitmap256 working = bitmap_and(pass->running, together);
     if (t->shared->is_causal || bitmap_is_empty(&pass->staged) || pass->has_failed ||
         !bitmap_is_empty(&working) || !bitmap_is_empty(&pass->parked) ||
-        !bitmap_covers(bitmap_or(pass->tried, pass->staged), pass->together))
+        atomic_load(&t->shared->checks[pass->link->log->node].is_abandoned) ||
+        !bitmap_covers(bitmap_or(pass->tried, pass->staged), bitmap_and(together, lacking)))
         return;
     atomic_store(&t->shared->joinable_exchange, t->exchanges);
     cluster_visit(t, pass->staged);
@@ -352,9 +354,9 @@ static bool catch_up(struct cluster_thread *t)
     pass->has_stalled |= is_stalled && causal_stages(t);
     if (pass->has_stalled && awaits_newer_report(t)) return false;
     if (!bitmap_is_empty(&pass->running) && t->now_us > pass->refreshed_us + REFRESH_US) park(t);
-    pass->together = find_together(t, lacking);
+    if (catch_up_find_unsent(log) && bitmap_is_empty(&pass->tried)) note_large_operations(t);
     if (!bitmap_is_empty(&pass->tried) || is_stalled || pass->has_stalled) start_exchanges(t, lacking);
-    join_if_all_staged(t);
+    join_if_all_staged(t, lacking);
     /* The partitions that have failed wait for the next pass, and do not hold up the others. */
     return pass->has_failed && bitmap_is_empty(&pass->running) && bitmap_covers(pass->tried, lacking);
 }
@@ -366,8 +368,9 @@ static void finish(struct cluster_thread *t)
         pass.has_failed && !pass.is_anti_entropy && pass.link->log->counted_round < pass.round;
     const int64_t received = (int64_t)(atomic_load(&t->shared->received_bytes) - pass.received_before);
     if (pass.has_caches)
-        t->cache_turns->due_us[pass.link->log->node] = t->now_us + received * CACHE_US_PER_BYTE;
+        t->repair_state->due_us[pass.link->log->node] = t->now_us + received * CACHE_US_PER_BYTE;
     repair_pass_cancel(t);
+    if (!pass.is_anti_entropy && !has_failed) t->repair_state->together = (struct bitmap256){0};
     if (!pass.is_anti_entropy && pass.exchanges && !has_failed) {
         atomic_fetch_add(&t->shared->repairs_taken, 1);
         link_message_end(&pass.link->out, peer_message_begin(pass.link, LINK_REPAIRED));
@@ -399,6 +402,6 @@ static void destroy(struct cluster_thread *t)
 }
 
 const struct cluster_protocol repair_protocol = {
-    PROTOCOL_STATE(cache_turns), .messages = {{LINK_REPAIRED, .read = receive_repaired}},
-    .destroy = destroy,          .tick = repair_pass_tick,
-    .step = repair_pass_step,    .due_us = due_us};
+    PROTOCOL_STATE(repair_state), .messages = {{LINK_REPAIRED, .read = receive_repaired}},
+    .destroy = destroy,           .tick = repair_pass_tick,
+    .step = repair_pass_step,     .due_us = due_us};

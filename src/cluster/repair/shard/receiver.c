@@ -41,6 +41,14 @@ static bool is_cancelled(const struct peers_shard *own, const struct cluster_exc
     return exchange->first->exchange < atomic_load(&own->cluster->first_exchange);
 }
 
+/* Other partitions of the same large operation may have been joined already. So this one has to follow, even
+ * if its source has gone since. */
+static bool is_due_to_join(const struct peers_shard *own, const struct cluster_exchange *exchange)
+{
+    return exchange->first->joins_later && exchange->status == REPAIR_STAGED &&
+           exchange->number <= atomic_load(&own->cluster->joinable_exchange);
+}
+
 /* False: there is no staged exchange of the same repair. */
 static bool refresh(struct peers_shard *own, struct cluster_exchange *exchange, const struct parcel *parcel)
 {
@@ -70,6 +78,8 @@ static bool is_worth_comparing(struct peers_shard *own, const struct cluster_par
 void peers_receiver_open(struct peers_shard *own, struct cluster_partition *part, struct parcel *parcel)
 {
     const struct cluster_check *check = &own->cluster->checks[parcel->route->node];
+    if (part->receiver && is_due_to_join(own, part->receiver))
+        peers_receiver_run(own, parcel->partition, INT64_MAX);
     if (refresh(own, part->receiver, parcel)) {
         parcel_free(parcel);
         return;
@@ -248,18 +258,19 @@ bool peers_repair_join(struct peers_shard *own, unsigned partition)
 }
 
 /* On a causal node, a join that brings no new change keeps the order as it is. Anti-entropy leaves any other
- * to the frames. So it does where a join would disconnect the subscribers of keyspace events. */
+ * to the frames. So it does where a join would disconnect the subscribers of keyspace events, and in a
+ * partition that it took for idle, as the change may be one half of a RENAME. */
 static void run_staged(struct peers_shard *own, unsigned p)
 {
     struct cluster_partition *part = &own->cluster->partitions[p];
     struct cluster_exchange *exchange = part->receiver;
     const bool needs_order = own->cluster->is_causal && has_news(part);
     const bool needs_events = atomic_load(&own->cluster->events.listeners[p]) && has_news(part);
-    const bool awaits_others =
-        exchange->first->joins_later && exchange->number > atomic_load(&own->cluster->joinable_exchange);
+    const bool awaits_others = exchange->first->joins_later && !is_due_to_join(own, exchange);
     /* A handover that has begun meanwhile would drop these changes without their being confirmed. */
     const bool is_sealed = shared_has(&own->cluster->spread.ignored, p);
-    if (is_sealed || ((needs_order || needs_events) && exchange->first->kind == PARCEL_COMPARE)) {
+    const bool is_busy = exchange->first->needs_idle && has_news(part);
+    if (is_sealed || is_busy || ((needs_order || needs_events) && exchange->first->kind == PARCEL_COMPARE)) {
         end_receiver(own, part, PARCEL_SKIPPED);
     } else if (awaits_others ||
                (needs_order && !peers_causal_may_join(own->cluster, exchange->first->route->node))) {
@@ -284,7 +295,8 @@ static enum peers_progress compare(struct peers_shard *own, unsigned p, int64_t 
 {
     struct cluster_partition *part = &own->cluster->partitions[p];
     struct cluster_exchange *exchange = part->receiver;
-    if (exchange->status < REPAIR_DONE && (is_cancelled(own, exchange) || exchange_is_abandoned(exchange))) {
+    const bool has_lost_source = is_cancelled(own, exchange) || exchange_is_abandoned(exchange);
+    if (exchange->status < REPAIR_DONE && has_lost_source && !is_due_to_join(own, exchange)) {
         peers_repair_give_up(own, p, "the source does not answer");
         return PEERS_IDLE;
     }
