@@ -258,8 +258,8 @@ bool peers_repair_join(struct peers_shard *own, unsigned partition)
 }
 
 /* On a causal node, a join that brings no new change keeps the order as it is. Anti-entropy leaves any other
- * to the frames. So it does where a join would disconnect the subscribers of keyspace events, and in a
- * partition that it took for idle, as the change may be one half of a RENAME. */
+ * to the frames. So it does where a join would disconnect the subscribers of keyspace events, and where
+ * a frame waits for a partition that it took for idle, as the change may be one half of a RENAME. */
 static void run_staged(struct peers_shard *own, unsigned p)
 {
     struct cluster_partition *part = &own->cluster->partitions[p];
@@ -269,7 +269,7 @@ static void run_staged(struct peers_shard *own, unsigned p)
     const bool awaits_others = exchange->first->joins_later && !is_due_to_join(own, exchange);
     /* A handover that has begun meanwhile would drop these changes without their being confirmed. */
     const bool is_sealed = shared_has(&own->cluster->spread.ignored, p);
-    const bool is_busy = exchange->first->needs_idle && has_news(part);
+    const bool is_busy = exchange->first->needs_idle && part->queues && has_news(part);
     if (is_sealed || is_busy || ((needs_order || needs_events) && exchange->first->kind == PARCEL_COMPARE)) {
         end_receiver(own, part, PARCEL_SKIPPED);
     } else if (awaits_others ||
