@@ -119,11 +119,16 @@ static bool starves_neighbours(const struct cluster_thread *t, const struct repl
     return has_any;
 }
 
-/* Are frames still missing that the peer has reported long ago? */
+/* Are frames still missing that the peer has reported long ago? If its reports wait behind the frames, their
+ * age shows that. */
 static bool is_far_behind(const struct cluster_link *link)
 {
     const struct cluster_thread *t = link->thread;
     const struct report_check *check = &t->checks[link->log->node];
+    const struct vector_report *newest = link->log->report;
+    if (newest && link_reader_frame_len(&link->reader) &&
+        t->round_clock_ms > newest->clock_ms + SLOW_US / 1000)
+        return true;
     return check->report && t->now_us > check->began_us + SLOW_US &&
            link->log->received < vectors_own_position(check->report);
 }
@@ -133,7 +138,7 @@ static bool is_in_transfer(const struct cluster_thread *t)
 {
     for (const struct cluster_link *link = t->links; link; link = link->next)
         if (link->state == LINK_OPEN && link_reader_frame_len(&link->reader) > LARGE_BYTES) return true;
-    return t->repair.route != NULL;
+    return t->repair.route && !t->repair.is_anti_entropy;
 }
 
 static bool is_slow_gateway(const struct cluster_link *link, int64_t trial_us)
