@@ -16,9 +16,6 @@
 #define UNNOTICED_US 5200000 /* until a node gives up a silent link, and says so */
 #define BOUND_US     10000000
 #define PERIOD_US    500000
-/* A command that is under way can wait twice five seconds: until its holder gives up a one-way link, and for
- * that link to come back. The node serves new commands meanwhile, so the probe then connects again. */
-#define TIMEOUT_US   8000000
 #define KINDS        4 /* of keys: a home key, and ordinary ones in different partitions */
 
 struct probe {
@@ -270,9 +267,9 @@ static void probe_node(struct process *process)
             check_health(process, kind, run_now_us(run) - BOUND_US);
         else
             probe->served_us = run_now_us(run);
-        /* A client of Redis Cluster that gets no reply asks its own node again, and soon. */
-        const int64_t timeout_us = probe->app.process == process ? TIMEOUT_US : 2 * PERIOD_US;
-        if (probe->app.pending && probe->app.sent_us < run_now_us(run) - timeout_us) {
+        /* A client of Redis Cluster that gets no reply asks its own node again. */
+        if (probe->app.process != process && probe->app.pending &&
+            probe->app.sent_us < run_now_us(run) - 2 * PERIOD_US) {
             app_close(&probe->app);
             probe->app.redirect = NULL;
         }
