@@ -70,7 +70,7 @@ struct index_part {
     uint64_t cursor; /* ... in the partition's keys */
     uint32_t *chains;
     uint32_t documents, failures, expired_keys;
-    uint32_t most_records; /* at any time */
+    uint32_t most_records; /* the peak since it was last empty */
     uint32_t first_open;   /* the segments before it are full */
     struct index_memory memory;
 };
@@ -115,8 +115,8 @@ void part_remove(struct index_part *part, struct slice key, uint64_t version);
 /* False: the part does not have the key. */
 bool part_set_expiry(struct index_part *part, const struct document *document, struct slice key);
 
-bool part_is_sparse(
-    const struct index_part *part); /* its tables never shrink, and are more than half empty */
+/* Has it lost more than half of its documents? Its tables keep their largest size. */
+bool part_is_sparse(const struct index_part *part);
 void part_relocate_segment(struct index_part *part, uint32_t number); /* with the first, also its tables */
 /* Frees one segment, and returns the work done; 0: all of the part is freed. */
 int64_t part_free_some(struct index_part *part);
