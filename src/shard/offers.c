@@ -4,14 +4,20 @@
 #include "session/relay.h"
 #include "shard/internal.h"
 
-void offers_begin_walk(struct offer_walk *walk, struct followed *key, const struct bitmap256 *held)
+void offers_begin_walk(struct shard *shard, struct offer_operation *operation, struct offer_walk *walk,
+                       struct followed *key, const struct bitmap256 *held)
 {
+    walk->operation = operation;
     walk->key = key;
     walk->held = held;
     walk->reservation = *follow_reservation(key);
-    walk->keeps_element = false;
+    walk->keeps_element = walk->keeps_stream = false;
     walk->count = 0;
     *follow_reservation(key) = NULL;
+    for (unsigned i = 0; i < operation->kept_count; i++)
+        if (operation->kept[i]->key) reservation_follow(shard, operation->kept[i], key, &walk->reservation);
+    walk->has_woken_followers =
+        !walk->reservation || reservation_wake_followers(shard, walk->reservation, held);
 }
 
 static bool was_cut_short(const struct offer_walk *walk)
@@ -21,16 +27,22 @@ static bool was_cut_short(const struct offer_walk *walk)
     return false;
 }
 
-void offers_end_walk(struct shard *shard, struct offer_walk *walk, struct reservation **ended)
+/* A stream leads no other key: if it expires, a reader that holds no targets may serve all its waiters. */
+void offers_end_walk(struct shard *shard, struct offer_walk *walk)
 {
+    struct offer_operation *operation = walk->operation;
     struct reservation *reservation = walk->reservation;
     if (LIKELY(!reservation)) return;
-    if (!walk->keeps_element) {
-        reservation->next_ended = *ended;
-        *ended = reservation;
+    if (!walk->keeps_element && walk->has_woken_followers) {
+        reservation_release_followers(shard, reservation);
+        reservation->key = NULL;
+        reservation->next_ended = operation->ended;
+        operation->ended = reservation;
         return;
     }
     *follow_reservation(walk->key) = reservation;
+    if (!walk->keeps_stream && operation->kept_count < RESERVATION_ORDER_MAX)
+        operation->kept[operation->kept_count++] = reservation;
     if (reservation->covers_all_waiters || !was_cut_short(walk)) return;
     reservation->covers_all_waiters = true; /* no client can block on a reserved key */
     for (const struct follow_place *place = follow_places(walk->key); place; place = place->next)
@@ -87,7 +99,7 @@ void offers_pass(struct shard *shard, struct offer_walk *walk, struct waiter *wa
 {
     struct offer_queue *queue = offers_find_queue(walk, waiter);
     const bool has_no_claim = is_late(&waiter->offer);
-    DCHECK(!offers_allow_pop(queue, waiter));
+    DCHECK(!offers_allow_pop(walk, queue, waiter));
     if (queue->ahead + (has_no_claim ? queue->late : 0) >= stock) return; /* O3 */
     offers_make(shard, waiter);
     queue->late += has_no_claim;
@@ -95,24 +107,28 @@ void offers_pass(struct shard *shard, struct offer_walk *walk, struct waiter *wa
     keep_queue(walk, queue);
     if (has_no_claim) return;
     walk->keeps_element = true;
-    if (!walk->reservation) walk->reservation = reservation_create(shard);
+    walk->keeps_stream = waiter->wants.type == ITEM_STREAM;
+    if (!walk->reservation) walk->reservation = reservation_create(shard, walk->key);
     if (walk->reservation) reservation_cover(shard, walk->reservation, waiter, walk->held);
+}
+
+static bool has_reserved_key(const struct waiter *waiter)
+{
+    for (const struct follow_place *place = waiter->places; place < waiter->places + waiter->wants.count;
+         place++)
+        if (place->key && *follow_reservation(place->key)) return true;
+    return false;
 }
 
 bool offers_review(struct shard *shard, struct waiter *waiter)
 {
     struct waiter_offer *offer = &waiter->offer;
     DCHECK(!offer->has_next || offer->state != OFFER_NONE);
-    if (offer->state == OFFER_NONE) return false;
+    if (offer->state == OFFER_NONE && !has_reserved_key(waiter)) return false;
     if (offer->has_next) offer->state = offer->next;
     offer->has_next = false;
     for (const struct follow_place *place = waiter->places; place < waiter->places + waiter->wants.count;
-         place++) {
-        if (!place->key) continue;
-        struct key key;
-        key.name = follow_name(place->key, &key.hash, &key.db);
-        follow_wake(keyspace_at(shard->node->partitions, place->partition_index)->follows, &shard->env.ready,
-                    key.name, key.hash, key.db);
-    }
+         place++)
+        if (place->key) follow_wake_key(&shard->env.ready, place->key);
     return true;
 }

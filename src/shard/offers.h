@@ -15,7 +15,8 @@
  *     lapsed, or its node is silent. Other commands wait as well (reservations.h).
  *  O3 A key gets no new offer beyond its elements and the pushes that wait for it,
  *     apart from those that replace late ones.
- *  O4 When an offer changes its state or ends, the waiters at its keys are walked again.
+ *  O4 When an offer changes its state or ends, or a waiter leaves a reserved key, the waiters at its keys are
+ *     walked again.
  *
  * Private to wait.c. Tests: test/blackbox/home/home_offers_test.py. */
 #ifndef WEFT_SHARD_OFFERS_H
@@ -34,18 +35,26 @@ struct offer_queue {
     uint64_t late;      /* for which none is */
 };
 
+/* What the walks of one operation share. Only the first two members need to be zero at first. */
+struct offer_operation {
+    struct reservation *ended; /* a list, by `next_ended` */
+    unsigned kept_count;
+    struct reservation *kept[RESERVATION_ORDER_MAX]; /* some may have ended since */
+};
+
 struct offer_walk {
+    struct offer_operation *operation;
     struct followed *key;
     const struct bitmap256 *held;
     struct reservation *reservation; /* the key's, which has none during its own walk; or NULL */
-    bool keeps_element;
+    bool keeps_element, keeps_stream, has_woken_followers;
     unsigned count;
     struct offer_queue queues[OFFERS_GROUPS + 1];
 };
 
-void offers_begin_walk(struct offer_walk *walk, struct followed *key, const struct bitmap256 *held);
-/* A reservation that the key no longer needs is added to the list `ended`. */
-void offers_end_walk(struct shard *shard, struct offer_walk *walk, struct reservation **ended);
+void offers_begin_walk(struct shard *shard, struct offer_operation *operation, struct offer_walk *walk,
+                       struct followed *key, const struct bitmap256 *held);
+void offers_end_walk(struct shard *shard, struct offer_walk *walk);
 
 /* These four are for a waiter that the caller has claimed. */
 /* Was another of its keys reserved before the one of this walk? If not it may pop from any, as in Redis. */
@@ -56,8 +65,10 @@ struct offer_queue *offers_find_queue(struct offer_walk *walk, const struct wait
  * come. */
 void offers_pass(struct shard *shard, struct offer_walk *walk, struct waiter *waiter, uint64_t stock);
 
-static inline bool offers_allow_pop(const struct offer_queue *queue, const struct waiter *waiter)
+static inline bool offers_allow_pop(const struct offer_walk *walk, const struct offer_queue *queue,
+                                    const struct waiter *waiter)
 {
+    if (walk->reservation && walk->reservation->leader_count) return false; /* R3 */
     return !queue->ahead && (!waiter->offer.is_silent || waiter->offer.state == OFFER_ACCEPTED);
 }
 

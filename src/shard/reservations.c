@@ -15,11 +15,12 @@ static struct reservation_table *open_table(struct node *node)
     return table;
 }
 
-struct reservation *reservation_create(struct shard *shard)
+struct reservation *reservation_create(struct shard *shard, struct followed *key)
 {
     struct reservation_table *table = open_table(shard->node);
     struct reservation *reservation = table ? calloc(1, sizeof *reservation) : NULL;
     if (!reservation) return NULL;
+    reservation->key = key;
     reservation->serial = atomic_fetch_add(&table->last_serial, 1);
     atomic_fetch_add(&table->slots[RESERVATION_SLOT_ANY].count, 1);
     return reservation;
@@ -68,6 +69,75 @@ void reservation_cover(struct shard *shard, struct reservation *reservation, con
             targets[count] = cover_waiter(shard, reservation, place->owner, held);
             count += targets[count] != NULL;
         }
+}
+
+/* ---- the order of keys (R3) ---- */
+
+static struct follow_table *table_at(const struct shard *shard, uint16_t partition_index)
+{
+    return keyspace_at(shard->node->partitions, partition_index)->follows;
+}
+
+void reservation_follow(struct shard *shard, struct reservation *leader, struct followed *key,
+                        struct reservation **own)
+{
+    struct reservation_follower name = {.partition_index = follow_partition_index(key)};
+    follow_name(key, &name.hash, &name.db);
+    const unsigned slot = name.hash % RESERVATION_KEY_SLOTS;
+    if (!(leader->slots[slot / 64] >> slot % 64 & 1) || leader->follower_count == RESERVATION_ORDER_MAX)
+        return;
+    if (!*own) *own = reservation_create(shard, key);
+    if (!*own || (*own)->serial <= leader->serial) return;
+    name.serial = (*own)->serial;
+    for (unsigned i = 0; i < leader->follower_count; i++)
+        if (leader->followers[i].serial == name.serial) return;
+    if (!follow_add_target(table_at(shard, follow_partition_index(leader->key)),
+                           name.partition_index % PARTITION_COUNT))
+        return;
+    leader->followers[leader->follower_count++] = name;
+    (*own)->leader_count++;
+}
+
+/* NULL: it has ended. */
+static struct reservation *find_follower(const struct shard *shard, const struct reservation_follower *name)
+{
+    struct followed *key = follow_find_awaited(table_at(shard, name->partition_index), name->hash, name->db);
+    struct reservation *reservation = key ? *follow_reservation(key) : NULL;
+    return reservation && reservation->serial == name->serial ? reservation : NULL;
+}
+
+static void drop_target(const struct shard *shard, const struct reservation *leader,
+                        const struct reservation_follower *name)
+{
+    follow_drop_target(table_at(shard, follow_partition_index(leader->key)),
+                       name->partition_index % PARTITION_COUNT);
+}
+
+bool reservation_wake_followers(struct shard *shard, struct reservation *leader, const struct bitmap256 *held)
+{
+    const unsigned count = leader->follower_count;
+    for (unsigned i = 0; i < count; i++)
+        if (!bitmap_has(held, leader->followers[i].partition_index % PARTITION_COUNT)) return false;
+    leader->follower_count = 0;
+    for (unsigned i = 0; i < count; i++) {
+        const struct reservation *follower = find_follower(shard, &leader->followers[i]);
+        if (follower) {
+            follow_wake_key(&shard->env.ready, follower->key);
+            leader->followers[leader->follower_count++] = leader->followers[i];
+        } else {
+            drop_target(shard, leader, &leader->followers[i]);
+        }
+    }
+    return true;
+}
+
+void reservation_release_followers(struct shard *shard, struct reservation *leader)
+{
+    while (leader->follower_count) {
+        const struct reservation_follower *name = &leader->followers[--leader->follower_count];
+        find_follower(shard, name)->leader_count--;
+        drop_target(shard, leader, name);
+    }
 }
 
 void reservations_release_slot(struct shard *shard, unsigned slot)

@@ -7,9 +7,13 @@
  * shares a slot waits too.
  *
  * Invariants
- *  R1 A key has a reservation exactly if its last walk kept an element for a waiter. The first such waiter
- *     has an open offer, so by O4 the key is walked again within the time limit of an offer.
+ *  R1 A key has a reservation if its last walk kept an element for a waiter. The first such waiter has an
+ *     open offer, or the key follows another (R3). So by O4 it is walked again within the time limit of an
+ *     offer.
  *  R2 Reservations end after the last walk of an operation, so a chain of moves has no gap.
+ *  R3 One server serves all waiters of a key before those of the next. So a key *follows* the reservations
+ *     that its operation has kept before it and that cover it: nothing is popped for its waiters until these
+ *     have ended. It is walked after each of their walks, whose shard holds its partition as a target.
  *
  * Private to shard/. Tests: test/blackbox/home/home_fairness_test.py. */
 #ifndef WEFT_SHARD_RESERVATIONS_H
@@ -19,6 +23,8 @@
 #include "shard/shard.h"
 
 #define RESERVATION_CHAIN_MAX 32 /* targets that have waiters; with more, it covers all keys */
+#define RESERVATION_ORDER_MAX                                                                                \
+    16 /* R3 holds for so many reservations of an operation, and followers of each */
 
 enum {
     RESERVATION_KEY_SLOTS = 4096,
@@ -37,21 +43,41 @@ struct reservation_table {
     _Atomic uint64_t waiting_shards; /* to wake when a version grows; a bit each */
 };
 
+/* Names a reservation that may have ended. */
+struct reservation_follower {
+    uint64_t hash, serial;
+    uint16_t partition_index;
+    uint8_t db;
+};
+
 /* Under the lock of its key. */
 struct reservation {
     struct reservation *next_ended;
+    struct followed *key;
     uint64_t serial;                            /* the order in which one server would have served the keys */
     uint64_t slots[RESERVATION_KEY_SLOTS / 64]; /* in which it is counted; a bit each */
     uint64_t chain[RESERVATION_CHAIN_MAX];      /* hashes of the targets whose waiters it covers */
     unsigned chain_len;
     uint64_t waiting_pushes; /* an estimate */
     bool covers_all_waiters;
+    unsigned leader_count, follower_count; /* R3 */
+    struct reservation_follower followers[RESERVATION_ORDER_MAX];
 };
 
-struct reservation *reservation_create(struct shard *shard); /* NULL: no memory */
+struct reservation *reservation_create(struct shard *shard, struct followed *key); /* NULL: no memory */
 /* Adds the keys that serving the waiter may use, also through the waiters that its move would wake. */
 void reservation_cover(struct shard *shard, struct reservation *reservation, const struct waiter *waiter,
                        const struct bitmap256 *held);
+
+/* R3: if the leader is older and covers the key, that follows it. `own` is the key's reservation, and is
+ * created at need. */
+void reservation_follow(struct shard *shard, struct reservation *leader, struct followed *key,
+                        struct reservation **own);
+/* Makes their keys ready. False: the partition of one is not held, and nothing was done. */
+bool reservation_wake_followers(struct shard *shard, struct reservation *leader,
+                                const struct bitmap256 *held);
+void reservation_release_followers(struct shard *shard, struct reservation *leader); /* after waking them */
+
 void reservations_end(struct shard *shard, struct reservation *first); /* a list, by `next_ended` */
 void reservations_release_slot(struct shard *shard, unsigned slot);
 

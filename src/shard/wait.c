@@ -305,7 +305,7 @@ static bool serve_in_turn(struct shard *shard, struct offer_walk *walk, struct w
                           const struct entry *entry)
 {
     const struct offer_queue *queue = offers_find_queue(walk, w);
-    if (!(w->command->flags & COMMAND_WRITE) || offers_allow_pop(queue, w))
+    if (!(w->command->flags & COMMAND_WRITE) || offers_allow_pop(walk, queue, w))
         return serve(shard, w, walk, NULL);
     if (queue->ahead >= OFFERS_AHEAD_MAX) return false;
     struct command_stock stock = {.most = queue->ahead + queue->late + 1};
@@ -322,11 +322,11 @@ static bool is_spoken_for(const struct offer_walk *walk, const struct waiter *w,
 }
 
 static void serve_key(struct shard *shard, struct followed *followed, const struct bitmap256 *held,
-                      struct reservation **ended)
+                      struct offer_operation *operation)
 {
     struct offer_walk walk;
     struct key key;
-    offers_begin_walk(&walk, followed, held);
+    offers_begin_walk(shard, operation, &walk, followed, held);
     key.name = follow_name(followed, &key.hash, &key.db);
     struct partition *const *partitions = shard->node->partitions;
     struct partition *partition =
@@ -353,7 +353,7 @@ static void serve_key(struct shard *shard, struct followed *followed, const stru
             let_wait(shard, w);
         }
     }
-    offers_end_walk(shard, &walk, ended);
+    offers_end_walk(shard, &walk);
     follow_done(&partition->follows, followed);
 }
 
@@ -374,14 +374,16 @@ bool wait_unit_ends(struct shard *shard, const struct bitmap256 *held)
 {
     struct command_context *ctx = &shard->ctx;
     struct followed *key;
-    struct reservation *ended = NULL;
+    struct offer_operation operation;
+    operation.ended = NULL;
+    operation.kept_count = 0;
     shard->env.has_effects = false;
     bool waits = ctx->waits && begin(shard, ctx);
     ctx->waits = false;
     if (shard->env.ready.first) meter_check_time(shard); /* a transaction's time stood still */
     while ((key = follow_next_ready(&shard->env.ready)) != NULL)
-        if (!MUTANT(serves_odd_changes) || shard->stats.commands & 1) serve_key(shard, key, held, &ended);
-    if (UNLIKELY(ended != NULL)) reservations_end(shard, ended);
+        if (!MUTANT(serves_odd_changes) || shard->stats.commands & 1) serve_key(shard, key, held, &operation);
+    if (UNLIKELY(operation.ended != NULL)) reservations_end(shard, operation.ended);
     if (shard->unsent) pubsub_unit_ends(shard);
     shard->env.has_effects = false;
     return waits;
@@ -486,7 +488,7 @@ static bool leave(struct shard *shard, struct session *session)
         return true;
     struct bitmap256 wanted = w->partitions;
     if (may_have_written) dispatch_partitions(shard, session, w->command, w->argv, w->argc, &wanted);
-    if (!(w->offer.is_silent ? wait_take(shard, session, &wanted) : take_several(shard, session, &wanted)))
+    if (!(shard->node->cluster ? wait_take(shard, session, &wanted) : take_several(shard, session, &wanted)))
         return false;
     const bool was_over = is_over(w);
     if (offers_review(shard, w)) wait_unit_ends(shard, &session->held);

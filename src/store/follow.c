@@ -155,7 +155,7 @@ uint64_t follow_version(const struct follow_table *table, struct slice key, uint
 
 /* ---- waiting ---- */
 
-static bool count_target(struct follow_table *table, int target)
+bool follow_add_target(struct follow_table *table, int target)
 {
     if (target < 0) return true;
     if (!table->target_counts) table->target_counts = calloc(PARTITIONS, sizeof *table->target_counts);
@@ -165,12 +165,17 @@ static bool count_target(struct follow_table *table, int target)
     return true;
 }
 
+void follow_drop_target(struct follow_table *table, int target)
+{
+    if (target >= 0 && --table->target_counts[target] == 0) bitmap_drop(&table->targets, (unsigned)target);
+}
+
 bool follow_wait(struct follow_table **table, struct slice key, uint64_t hash, uint8_t db,
                  struct follow_place *place)
 {
     struct followed *f = open_key(table, key, hash, db);
     if (!f) return false;
-    if (!count_target(*table, place->target)) {
+    if (!follow_add_target(*table, place->target)) {
         close_key(table, f);
         return false;
     }
@@ -200,8 +205,7 @@ void follow_leave(struct follow_table **table, struct follow_place *place)
         place->next->previous = place->previous;
     else
         f->last = place->previous;
-    if (place->target >= 0 && --t->target_counts[place->target] == 0)
-        bitmap_drop(&t->targets, (unsigned)place->target);
+    follow_drop_target(t, place->target);
     if (!f->first) t->awaited--;
     if (place->absence && --f->absences == 0) t->awaited_absences--;
     place->key = NULL;
@@ -315,6 +319,11 @@ void follow_wake(struct follow_table *table, struct follow_ready *ready, struct 
     if (!table) return;
     struct followed *f = *find(table, key, hash, db);
     if (f) set_ready(ready, f);
+}
+
+void follow_wake_key(struct follow_ready *ready, struct followed *key)
+{
+    set_ready(ready, key);
 }
 
 void follow_see(struct follow_table *table, struct slice key, uint64_t hash, uint8_t db, bool is_dead)

@@ -64,6 +64,9 @@ void follow_count_awaited(const struct follow_table *table, uint64_t *keys, uint
 bool follow_awaits_absence(const struct followed *key);
 /* Partitions that serving those who wait here may take, beyond this one. NULL: none. */
 const struct bitmap256 *follow_targets(const struct follow_table *table);
+/* Counts one of these, or none for -1. A place does that for its own. False: no memory. */
+bool follow_add_target(struct follow_table *table, int target);
+void follow_drop_target(struct follow_table *table, int target);
 
 #define FOLLOW_ANY_DB (-1)
 /* A key with this hash that clients wait for, or NULL. `table` may be NULL. */
@@ -93,6 +96,7 @@ void follow_touch(struct follow_table *table, struct follow_ready *ready, struct
 /* Those who wait for the key look again, though it has not changed. */
 void follow_wake(struct follow_table *table, struct follow_ready *ready, struct slice key, uint64_t hash,
                  uint8_t db);
+void follow_wake_key(struct follow_ready *ready, struct followed *key); /* the same */
 /* The key is dead, but stays for a while (CLIENT PAUSE): this is its change, and no longer its removal. Or it
  * lives after all, as the clock went back. */
 void follow_see(struct follow_table *table, struct slice key, uint64_t hash, uint8_t db, bool is_dead);

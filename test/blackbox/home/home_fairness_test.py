@@ -32,6 +32,10 @@ CASES = [('BLPOP @a 0', 'RPUSH @a x;' + later, reply, '@a x') for later, reply i
     ('BLPOP @a 0;!BLPOP @a 0;BLPOP @a 0', 'LPUSH @a x;LPUSH @a y;LPUSH @a z;DEL @a', '0', '@a x @a y @a z'),
     ('BLPOP @b 0;BLMOVE @a @b LEFT LEFT 0;!BLPOP @b @a 0', 'RPUSH @a x y;RPUSH @b z;LPOP @a', 'y', '@b z x @b x'),
     ('BLMOVE @a @b LEFT LEFT 0', 'RPUSH @a x;LLEN @b', '1', 'x'),
+    # All clients of the first key are served before those of the second.
+    ('!BLPOP @b 0;BLPOP @b @a 0', 'MULTI;RPUSH @a x;RPUSH @b y;EXEC;RPUSH @b z;LPOP @a', 'x', '@b z @b y'),
+    ('!BLPOP @b 0;!BLMOVE @a @b LEFT LEFT 0;BLPOP @b @a 0', 'RPUSH @a x y;RPUSH @b z;LPOP @a', 'y', '@b z x @b x'),
+    ('!BLPOP @b 0;!BLMOVE @a @b LEFT LEFT 0;BLMOVE @a @b LEFT LEFT 0', 'RPUSH @a x y;LPOP @b', 'x', '@b y x y'),
     ('BRPOPLPUSH @a @b 0;!BRPOPLPUSH @b @c 0;BRPOPLPUSH @c @d 0', 'RPUSH @a x;LPOP @d', 'x', 'x x x'),
     ('BRPOPLPUSH @a @b 0;BRPOPLPUSH @b @a 0', 'RPUSH @a x;LPOP @a', 'x', 'x x')]
 
