@@ -126,28 +126,31 @@ class Side(runner.Side):
         self.conns[conn] = self.nodes[conn % len(self.nodes)].conn(timeout=self.patience_s)
         self.ids[conn] = self.conns[conn]('CLIENT', 'ID')
 
-    def wait(self, condition, what, patience_s):
+    def wait(self, condition, what, patience_s, explain=str):
         deadline = time.monotonic() + patience_s
         while not condition():
             if time.monotonic() > deadline:
-                raise Mismatch('not within %g s: %s' % (patience_s, what), ('never', what))
+                raise Mismatch('not within %g s: %s %s' % (patience_s, what, explain()), ('never', what))
             time.sleep(0.001)
 
-    def is_clean(self):
-        def has_nothing(admin):
-            channels, shard_channels, patterns, libraries, clients = map(resp.plain, admin.pipeline([
+    def find_leftovers(self):
+        """What each node shows that a fresh one does not."""
+        def of(admin):
+            *lists, clients = map(resp.plain, admin.pipeline([
                 ('PUBSUB', 'CHANNELS'), ('PUBSUB', 'SHARDCHANNELS'), ('PUBSUB', 'NUMPAT'), ('FUNCTION', 'LIST'),
                 ('INFO', 'clients')]))
-            return not (channels or shard_channels or patterns or libraries) and all(
-                field in clients.split() for field in (b'connected_clients:1', b'total_blocking_keys:0'))
-        return all(map(has_nothing, self.admins))
+            if {b'connected_clients:1', b'total_blocking_keys:0'} <= set(clients.split()):
+                return [found for found in lists if found]
+            return [clients, admin('CLIENT', 'LIST')]
+        return [(node.port, found) for node, admin in zip(self.nodes, self.admins) if (found := of(admin))]
 
     def reset(self):
         for conn in self.conns.values():
             conn.close()
         for admin in self.admins:
             admin.pipeline([('SCRIPT', 'FLUSH'), ('FUNCTION', 'FLUSH')])
-        self.wait(self.is_clean, 'the clients of the last sequence are gone', resp.PATIENCE_S)
+        self.wait(lambda: not self.find_leftovers(), 'the clients of the last sequence are gone', resp.PATIENCE_S,
+                  self.find_leftovers)
         self.admin('FLUSHALL')
         self.wait(lambda: not any(admin('DBSIZE') for admin in self.admins), 'it is empty', resp.PATIENCE_S)
         for conn in CONNECTIONS:
