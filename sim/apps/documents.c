@@ -57,6 +57,8 @@ struct write {
     int start;          /* whose time in `seen` is its dot */
     uint64_t origin;    /* of that dot */
     struct seen *seen;  /* by its node, just after it */
+    int64_t ran_us;     /* when; */
+    int64_t started_us; /* when its node had started */
     uint32_t document;  /* the creation that it went into */
     uint32_t removed;   /* an ID; 0: all members in `seen` */
     uint8_t precedes[WRITES_MAX / 8];
@@ -213,6 +215,26 @@ static bool is_replaced(const struct look *look, const struct write *creation)
     return false;
 }
 
+/* A creation by NX has lost to a plain one, and may have been compacted. The shown one would unite with it,
+ * but is from a node that compaction has not waited for: one that started later, or did not hold the key. */
+static bool may_lack_loser(const struct look *look)
+{
+    const struct write *writes = look->all->writes, *shown = &writes[look->document];
+    for (const struct write *plain = writes + look->key->first_id; plain <= writes + look->all->last_id;
+         plain++) {
+        if (plain->key != look->key || plain->kind != CREATION || plain->unites ||
+            !has_seen(&look->seen, plain) ||
+            (shown->started_us < plain->ran_us && !look->process->run->plan.settings.factor))
+            continue;
+        for (uint32_t id = look->key->first_id; id <= look->all->last_id; id++)
+            if (id != look->document && writes[id].key == look->key && may_unite(look, id, look->document) &&
+                has_seen(&look->seen, &writes[id]) && is_newer(plain, &writes[id]) &&
+                !is_replaced(look, &writes[id]))
+                return true;
+    }
+    return false;
+}
+
 static void find_live(const struct look *look, bool is_live[WRITES_MAX])
 {
     const struct write *writes = look->all->writes;
@@ -266,7 +288,7 @@ static void check_document(const struct look *look)
     if (look->document != newest &&
         !run_exempts(run, EXEMPT_DOCUMENT_EVICTED, look->all->writes[newest].is_evicted))
         fail(look, "should be document", newest);
-    if (!*look->text) return;
+    if (!*look->text || run_exempts(run, EXEMPT_DOCUMENT_LOSER, may_lack_loser(look))) return;
     find_live(look, is_live);
     for (enum write_kind kind = MEMBER; kind <= PIECE; kind++) check_sequence(look, kind, is_live);
     for (uint32_t id = 1; id <= look->all->last_id; id++) {
@@ -400,7 +422,7 @@ static void check_saved_document(struct look *look, struct slice value)
     const struct write *creation = &writes[look->document < WRITES_MAX ? look->document : 0];
     if (creation->key != look->key || !creation->has_effect || is_newer(&writes[newest], creation))
         fail(look, "should be at least as new as document", newest);
-    else
+    else if (!run_exempts(look->process->run, EXEMPT_BACKUP_LOSER, may_lack_loser(look)))
         check_saved_parts(look);
 }
 
@@ -476,6 +498,8 @@ static struct write *note_write(const struct look *look, uint32_t id, bool has_e
     write->has_effect = has_effect;
     write->start = copies_writer(look->process, look->key->tag);
     write->origin = crdt->origins->ids[crdt->self];
+    write->ran_us = run_now_us(run);
+    write->started_us = look->process->started_us;
     write->document = look->document;
     write->seen = malloc(sizeof *write->seen);
     CHECK(write->seen);
