@@ -237,12 +237,13 @@ static void fill(struct cluster_link *link)
 {
     const struct cluster_thread *t = link->thread;
     struct condition_notice *told = &link->told_condition;
+    const bool hears = link->is_paused || link->quiet_ticks <= CONDITION_UNHEARD_MS / MEMBERSHIP_TICK_MS;
     const struct condition_notice now = {.trails = t->conditions.trails[t->shared->node],
                                          .linked = t->status->linked,
                                          .gateway = t->gateways.notice,
                                          .priority = t->condition->priorities[t->shared->node],
                                          .condition = t->conditions.of[t->shared->node],
-                                         .flags = own_flags(t),
+                                         .flags = own_flags(t) | (hears ? 0 : CONDITION_HEARS_NOTHING),
                                          .size_bits = link_is_long(link) ? measure_size_bits(t) : 0,
                                          .exists = true};
     if (told->exists && told->condition == now.condition && told->trails == now.trails &&
@@ -296,6 +297,10 @@ static void take(struct cluster_link *link, struct reader *reader)
     if (reader->failed) return;
     /* Such a peer forwards its clients' commands even with the factor `all`. */
     link->thread->condition->may_be_chosen |= condition == CONDITION_CANNOT_WRITE;
+    if (!(flags & CONDITION_HEARS_NOTHING))
+        link->unheard_since_us = 0;
+    else if (!link->unheard_since_us)
+        link->unheard_since_us = link->thread->now_us - CONDITION_UNHEARD_MS * INT64_C(1000);
     link->peer_condition = (struct condition_notice){.trails = trailed,
                                                      .gateway = gateway,
                                                      .priority = (uint32_t)priority,

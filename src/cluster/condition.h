@@ -24,7 +24,10 @@ enum condition_flag {
     CONDITION_IS_WORKING = 1,
     CONDITION_CANNOT_COMMIT = 2,   /* it is the home (home/commits.c) */
     CONDITION_DECLINES_SPARES = 4, /* placement/spares.c */
+    CONDITION_HEARS_NOTHING = 8,   /* on this link, for CONDITION_UNHEARD_MS: it is about to close it */
 };
+
+#define CONDITION_UNHEARD_MS 3000
 
 /* From shard 0 (shard/vitals.c). */
 struct vitals {

@@ -140,6 +140,7 @@ struct cluster_link {
     bool has_heard;
     uint32_t quiet_ticks;      /* since bytes last arrived */
     int64_t received_us;       /* monotonic: when they did */
+    int64_t unheard_since_us;  /* ... since when the peer says that it gets none; or 0 */
     int64_t overdue_before_ms; /* for the batches of transit.h */
     /* output */
     struct buffer out; /* whole messages of any channel, for the next send */

@@ -5,7 +5,8 @@
  *         └─ any other end of a link ─┘
  *
  * A session that is not open ends when its peer has restarted, has left, refuses connections or is no longer
- * the home. Without such evidence it is given up after SUSPENSION_US. */
+ * the home. Without such evidence it is given up after SUSPENSION_US. That includes the time for which the
+ * peer had said that it hears nothing: if it has closed the link for that, it has ended the session. */
 #include "cluster/internal.h"
 
 #include "base/mark.h"
@@ -240,7 +241,8 @@ static void drop_link(struct cluster_link *link)
         replace_session(t, node, NULL);
         return;
     }
-    if (!peer->suspended_us) peer->suspended_us = t->now_us;
+    const bool was_unheard = link->unheard_since_us && !MUTANT(unheard_link_is_awaited);
+    if (!peer->suspended_us) peer->suspended_us = was_unheard ? link->unheard_since_us : t->now_us;
     announce(t, node);
 }
 
