@@ -87,6 +87,7 @@ struct cluster_partition {
     struct hot_table *hot_table; /* its keys of which other nodes have copies; or NULL */
     struct followed_image *images;
     uint64_t last_dot;          /* of this node's last change; 0: none, or it could not be sent */
+    uint64_t tie;               /* see repair/pass.c; or 0 */
     uint32_t sequence;          /* of its last entry in a lane */
     bool is_active;             /* loading has ended */
     bool is_compacting;         /* a pass is under way */
@@ -144,6 +145,7 @@ struct cluster_member {
         version;                    /* of its entry in the member table; `origin` is 0 once it is forgotten */
     _Atomic uint64_t final_version; /* all that peers have of origins that had ended by then is here */
     _Atomic uint64_t acked;         /* this origin's position that is complete there */
+    _Atomic uint64_t ever_acked;    /* ... or was, in an earlier process */
     _Atomic uint64_t synced;        /* its WAL has this origin's positions below this (stream/wal_sync.h) */
     _Atomic uint64_t synced_home_term, synced_home_index; /* ... and the home keys up to this entry */
     _Atomic uint64_t delivered;           /* it has said that it has delivered messages up to this entry */
@@ -267,7 +269,7 @@ struct cluster {
     _Atomic uint32_t members_round;     /* rises after these three have changed */
     _Atomic uint32_t drop_round;        /* rises when batches that wait have to be dropped */
     _Atomic uint64_t first_exchange;    /* receivers with a lower number are cancelled */
-    _Atomic uint64_t joinable_exchange; /* see parcel.joins_later */
+    _Atomic uint64_t joinable_exchange; /* tied exchanges up to this number may join (repair/pass.c) */
     struct cluster_position positions[ORIGINS_MAX];
     struct causal_shared causal;
     struct spread_shared spread;

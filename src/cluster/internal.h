@@ -261,10 +261,12 @@ struct repair_pass {
     uint64_t round;                 /* it ends when a report of this round has been counted; 0: the next */
     struct bitmap256 todo, running; /* `todo` is for anti-entropy */
     struct bitmap256 tried;         /* for the report under check */
-    struct bitmap256 staged;        /* no longer running, and not joined yet (causal/causal.h) */
+    struct bitmap256 staged;        /* no longer running, and not joined yet */
     struct bitmap256 parked;        /* staged, and waiting to be refreshed */
     struct bitmap256 wanted;        /* of `todo`: the peer has kept keys that were evicted here */
     unsigned exchanges;             /* that have ended well */
+    unsigned overtaken;             /* times in a row that a tie was newer than the report under check */
+    uint64_t tie;                   /* the newest of the staged exchanges */
     int64_t began_us, refreshed_us;
 };
 
@@ -489,8 +491,6 @@ uint64_t publish_heard_nodes(const struct cluster_thread *t); /* linked, or hear
 
 /* ---- repair/catch_up.c: others' reports ---- */
 void catch_up_take_report(struct cluster_link *link, struct replog *log, struct vector_report *report);
-/* Its next frame, if that lacks the changes of a large operation (stream/shard/bulk.c); or NULL. */
-const struct frame *catch_up_find_unsent(const struct replog *log);
 bool catch_up_is_stalled(const struct cluster_thread *t, const struct cluster_link *link);
 
 /* ---- repair/route.c ---- */
@@ -507,6 +507,8 @@ void repair_pass_deliver(struct cluster_thread *t, struct parcel *parcel); /* to
 void repair_pass_interrupt(struct cluster_thread *t, bool may_resume); /* with the next link to its source */
 void repair_pass_restart(struct cluster_thread *t); /* for the peer's newest report; what is staged stays */
 void repair_pass_fail(struct cluster_thread *t);    /* it is tried again later, perhaps with another peer */
+/* The report under check, if every partition that lacks something of it is staged. Otherwise NULL. */
+struct vector_report *repair_pass_staged_report(const struct cluster_thread *t);
 
 /* ---- causal/causal.c ---- */
 bool causal_stages(const struct cluster_thread *t);        /* do repairs stop before their join? */

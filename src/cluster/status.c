@@ -156,6 +156,8 @@ static void status_publish_lag(struct cluster_thread *t)
             continue;
         is_news = true;
         atomic_store(&member->is_linked, is_linked);
+        if (t->own->acked[node] > atomic_load(&member->ever_acked))
+            atomic_store(&member->ever_acked, t->own->acked[node]);
         atomic_store(&member->acked, t->own->acked[node]); /* before it looks who waits */
     }
     atomic_store_explicit(&cluster->backlog_bytes, t->log_bytes, memory_order_relaxed);

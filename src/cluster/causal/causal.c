@@ -192,19 +192,6 @@ static void forget_target(struct causal_order *order)
     order->asked_after = 0;
 }
 
-/* The report under check, if every partition that lacks something of it is staged. */
-static struct vector_report *find_base(const struct cluster_thread *t)
-{
-    const struct repair_pass *pass = &t->repair;
-    if (!pass->link || bitmap_is_empty(&pass->staged) || !bitmap_is_empty(&pass->running) ||
-        !bitmap_is_empty(&pass->parked))
-        return NULL;
-    const unsigned node = pass->link->log->node;
-    struct vector_report *report = t->checks[node].report;
-    if (!report || report->alias != pass->link->log->alias) return NULL;
-    return bitmap_covers(pass->tried, shared_load(&t->shared->checks[node].todo)) ? report : NULL;
-}
-
 /* Frames were dropped here, or the source has had changes that no frame brings, such as by a repair. */
 static void miss_target(struct cluster_thread *t)
 {
@@ -232,7 +219,7 @@ static void stage(struct cluster_thread *t)
 {
     struct causal_order *order = t->causal;
     struct cluster_link *link = t->repair.link;
-    struct vector_report *base = find_base(t);
+    struct vector_report *base = repair_pass_staged_report(t);
     if (!base || order->asked_after != t->exchanges) forget_target(order);
     if (!is_repairing(t)) order->failures = 0;
     if (!base || link->state != LINK_OPEN) return;

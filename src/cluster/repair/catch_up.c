@@ -323,10 +323,7 @@ static void watch_check(struct cluster_thread *t, unsigned node)
     /* An origin that has ended may have named changes that died with it. */
     bool is_in_the_way =
         !cluster_is_current(t, sender) || (source && source->node == node && source != sender);
-    /* A report that was collected around a large operation may name only some of its partitions. */
-    const struct frame *unsent = t->repair.route ? NULL : catch_up_find_unsent(sender);
-    if (is_in_the_way || (unsent && unsent->position > vectors_own_position(check->report)))
-        abandon_check(t, node);
+    if (is_in_the_way) abandon_check(t, node);
 }
 
 static void catch_up_step(struct cluster_thread *t)
@@ -357,10 +354,11 @@ static bool has_received_all(const struct cluster_thread *t, const struct vector
     return true;
 }
 
-const struct frame *catch_up_find_unsent(const struct replog *log)
+/* The next frame is that of a large operation, and has none of its changes. */
+static bool awaits_repair(const struct replog *log)
 {
     const struct frame *next = log->applied < log->count ? replog_at(log, log->applied) : NULL;
-    return next && atomic_load(&next->needs_repair) && next->position > log->complete ? next : NULL;
+    return next && atomic_load(&next->needs_repair) && next->position > log->complete;
 }
 
 bool catch_up_is_stalled(const struct cluster_thread *t, const struct cluster_link *link)
@@ -370,8 +368,7 @@ bool catch_up_is_stalled(const struct cluster_thread *t, const struct cluster_li
     if (!check->report || check->report->alias != link->log->alias ||
         t->gateways.barred & node_id_bit(link->log->node))
         return false;
-    const struct frame *unsent = catch_up_find_unsent(link->log);
-    if (unsent && unsent->position <= vectors_own_position(check->report)) return true;
+    if (awaits_repair(link->log)) return true;
     const bool is_far = t->distances.far & node_id_bit(link->log->node);
     const int64_t since_us = is_far && link->opened_us > check->progress_us && t->repair.link != link
                                  ? link->opened_us

@@ -47,7 +47,7 @@ enum parcel_kind {
     PARCEL_SKIPPED,
     PARCEL_FAILED, /* the bytes say why */
     PARCEL_STALE,  /* it was staged, and has to be made again */
-    PARCEL_STAGED, /* it waits before its join (causal.h, `joins_later`); one of the four above follows */
+    PARCEL_STAGED, /* it waits before its join (pass.c); one of the four above follows */
 };
 
 struct parcel {
@@ -62,7 +62,7 @@ struct parcel {
     uint64_t idle_digest; /* ... and this is the digest of the source's */
     /* PARCEL_START, PARCEL_COMPARE: the exchange avoids keeping these waiting for a round trip. */
     bool yields_to_clients;
-    bool joins_later; /* PARCEL_START: once `joinable_exchange` has reached its number */
+    uint64_t tie; /* PARCEL_REPLY, PARCEL_STAGED: see pass.c; or 0 */
     size_t len;
     char bytes[];
 };

@@ -3,7 +3,14 @@
  * To catch up, these are the partitions that lack something of the peer's report, and the repair is over when
  * that report counts. Anti-entropy compares the partitions that are idle, and have the same vector on both
  * sides: any difference there is one that nothing else would find. The exchanges run on the shards
- * (shard/exchange.c). */
+ * (shard/exchange.c).
+ *
+ * Most exchanges join as soon as they have all. Some stay *staged* until every partition that lacks something
+ * of the report is, and then join together: all on a causal node (causal/causal.h), and elsewhere those with
+ * a *tie*. That is the source's position of the last large operation (stream/shard/bulk.c) that has changed
+ * this partition and others, if the receiver has not acknowledged it. It may have moved a value, which would
+ * be lost with the source if only its removal were joined. A report of that position names all its
+ * partitions. So if a tie is newer than the report, the exchanges are refreshed for a later one. */
 #include "cluster/internal.h"
 
 #include <inttypes.h>
@@ -17,11 +24,11 @@
 #define CACHE_KEYS_LEAST  8    /* counting so many more for each partition, which its peer may have */
 #define CACHE_US_PER_BYTE 50   /* 20 KB a second from each peer */
 #define WANTED_TRIES      8
+#define OVERTAKEN_MAX     3       /* refreshes in a row for a newer tie */
 #define REFRESH_US        5000000 /* of staged exchanges, well before their sources give up */
 
 /* What outlasts a pass. */
 struct repair_state {
-    struct bitmap256 together; /* the partitions whose exchanges wait for each other */
     /* Anti-entropy where keys were evicted, by peer: the next partition, and when it is due. */
     uint8_t next[ORIGIN_NODES];
     int64_t due_us[ORIGIN_NODES];
@@ -137,25 +144,9 @@ static bool may_await_source(const struct cluster_thread *t)
     return true;
 }
 
-/* A large operation may have moved data between its partitions. If the removal were joined before the rest
- * has arrived, the data would be lost with its source. The frame that names them may be dropped before the
- * repair ends, to make room. A causal node joins all partitions at once anyway. */
-static void note_large_operations(struct cluster_thread *t)
-{
-    for (const struct replog *log = t->all_logs; log && !t->shared->is_causal; log = log->next) {
-        for (size_t i = log->applied; i < log->count; i++) {
-            const struct frame *frame = replog_at(log, i);
-            if (!atomic_load(&frame->needs_repair) || frame->batch_count < 2) continue;
-            for (uint32_t b = 0; b < frame->batch_count; b++)
-                bitmap_add(&t->repair_state->together, frame->batches[b].partition);
-        }
-    }
-}
-
 static void repair_pass_tick(struct cluster_thread *t)
 {
     const struct repair_pass *pass = &t->repair;
-    note_large_operations(t);
     if (!pass->route) return;
     if (pass->link && pass->link->route != pass->route)
         repair_pass_fail(t);
@@ -215,6 +206,7 @@ static void end_exchange(struct cluster_thread *t, const struct parcel *parcel)
     bitmap_drop(&pass->staged, parcel->partition);
     bitmap_drop(&pass->parked, parcel->partition);
     if (parcel->kind == PARCEL_STAGED) bitmap_add(&pass->staged, parcel->partition);
+    if (parcel->kind == PARCEL_STAGED && parcel->tie > pass->tie) pass->tie = parcel->tie;
     if (parcel->kind == PARCEL_DONE) bitmap_drop(&pass->wanted, parcel->partition);
     if (parcel->kind == PARCEL_DONE) t->repair_state->failures[parcel->partition] = 0;
     if (parcel->kind == PARCEL_STALE) bitmap_drop(&pass->tried, parcel->partition);
@@ -252,7 +244,6 @@ static bool start_exchange(struct cluster_thread *t, unsigned p)
                                           (uint16_t)p, ++t->exchanges, SLICE(""));
     if (!parcel) return false;
     parcel->yields_to_clients = link_is_long(pass->link);
-    parcel->joins_later = !pass->is_anti_entropy && bitmap_has(&t->repair_state->together, p);
     const struct vector_report *theirs = pass->link->log->report;
     parcel->needs_idle = pass->is_anti_entropy && !bitmap_has(&pass->wanted, p);
     if (parcel->needs_idle && theirs)
@@ -286,11 +277,13 @@ static unsigned find_window(const struct cluster_thread *t)
     return fitting > EXCHANGES_LEAST ? (unsigned)fitting : EXCHANGES_LEAST;
 }
 
-/* A refresh brings little, so it does not wait for its turn. */
+/* What was staged for an earlier report is refreshed. That brings little, so it does not wait its turn. */
 static void start_exchanges(struct cluster_thread *t, struct bitmap256 wanted)
 {
     struct repair_pass *pass = &t->repair;
     const unsigned window = find_window(t);
+    pass->parked = bitmap_or(pass->parked, bitmap_without(pass->staged, pass->tried));
+    pass->staged = bitmap_and(pass->staged, pass->tried);
     for (int p; (p = bitmap_next(&pass->parked, 0)) >= 0;)
         if (!start_exchange(t, (unsigned)p)) return;
     wanted = bitmap_without(wanted, bitmap_or(pass->tried, bitmap_or(pass->running, pass->staged)));
@@ -316,26 +309,48 @@ static bool awaits_newer_report(struct cluster_thread *t)
     struct repair_pass *pass = &t->repair;
     const unsigned node = pass->link->log->node;
     struct cluster_check *shared = &t->shared->checks[node];
-    if (!causal_stages(t) || (pass->round && t->checks[node].report->round >= pass->round)) return false;
+    if (pass->round && t->checks[node].report->round >= pass->round) return false;
     if (pass->round && !atomic_exchange(&shared->is_abandoned, true))
         cluster_visit(t, shared_load(&shared->todo));
     return true;
 }
 
-static void join_if_all_staged(struct cluster_thread *t, struct bitmap256 lacking)
+struct vector_report *repair_pass_staged_report(const struct cluster_thread *t)
+{
+    const struct repair_pass *pass = &t->repair;
+    if (!pass->link || pass->has_failed || bitmap_is_empty(&pass->staged) ||
+        !bitmap_is_empty(&pass->running) || !bitmap_is_empty(&pass->parked))
+        return NULL;
+    const unsigned node = pass->link->log->node;
+    const struct cluster_check *check = &t->shared->checks[node];
+    struct vector_report *report = t->checks[node].report;
+    if (!report || report->alias != pass->link->log->alias || atomic_load(&check->is_abandoned)) return NULL;
+    return bitmap_covers(pass->tried, shared_load(&check->todo)) ? report : NULL;
+}
+
+/* A source that makes one large operation after another must not keep this node's partitions as they are. */
+static void join_tied(struct cluster_thread *t)
 {
     struct repair_pass *pass = &t->repair;
-    const struct bitmap256 together = t->repair_state->together;
-    const struct bitmap256 working = bitmap_and(pass->running, together);
-    if (t->shared->is_causal || bitmap_is_empty(&pass->staged) || pass->has_failed ||
-        !bitmap_is_empty(&working) || !bitmap_is_empty(&pass->parked) ||
-        atomic_load(&t->shared->checks[pass->link->log->node].is_abandoned) ||
-        !bitmap_covers(bitmap_or(pass->tried, pass->staged), bitmap_and(together, lacking)))
-        return;
+    const struct vector_report *report = repair_pass_staged_report(t);
+    if (!report) return;
+    const struct replog *log = pass->link->log;
+    if (pass->tie > vectors_own_position(report)) {
+        if (!log->report || pass->tie > vectors_own_position(log->report)) return;
+        if (++pass->overtaken <= OVERTAKEN_MAX) {
+            repair_pass_restart(t);
+            return;
+        }
+        cluster_notify(t, log->node, CONFIG_LOG_WARNING,
+                       "Large commands on node %u follow each other faster than they are repaired, so this "
+                       "node merges a part of the last ones before it has the rest",
+                       log->node);
+    }
     atomic_store(&t->shared->joinable_exchange, t->exchanges);
     cluster_visit(t, pass->staged);
-    pass->running = bitmap_or(pass->running, pass->staged);
+    pass->running = pass->staged;
     pass->staged = (struct bitmap256){0};
+    pass->tie = pass->overtaken = 0;
 }
 
 static bool catch_up(struct cluster_thread *t)
@@ -354,9 +369,8 @@ static bool catch_up(struct cluster_thread *t)
     pass->has_stalled |= is_stalled && causal_stages(t);
     if (pass->has_stalled && awaits_newer_report(t)) return false;
     if (!bitmap_is_empty(&pass->running) && t->now_us > pass->refreshed_us + REFRESH_US) park(t);
-    if (catch_up_find_unsent(log) && bitmap_is_empty(&pass->tried)) note_large_operations(t);
     if (!bitmap_is_empty(&pass->tried) || is_stalled || pass->has_stalled) start_exchanges(t, lacking);
-    join_if_all_staged(t, lacking);
+    if (!t->shared->is_causal) join_tied(t);
     /* The partitions that have failed wait for the next pass, and do not hold up the others. */
     return pass->has_failed && bitmap_is_empty(&pass->running) && bitmap_covers(pass->tried, lacking);
 }
@@ -370,7 +384,6 @@ static void finish(struct cluster_thread *t)
     if (pass.has_caches)
         t->repair_state->due_us[pass.link->log->node] = t->now_us + received * CACHE_US_PER_BYTE;
     repair_pass_cancel(t);
-    if (!pass.is_anti_entropy && !has_failed) t->repair_state->together = (struct bitmap256){0};
     if (!pass.is_anti_entropy && pass.exchanges && !has_failed) {
         atomic_fetch_add(&t->shared->repairs_taken, 1);
         link_message_end(&pass.link->out, peer_message_begin(pass.link, LINK_REPAIRED));

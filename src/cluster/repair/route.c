@@ -16,6 +16,7 @@
 #include "base/mark.h"
 
 #define KIND_IS_OPTIONAL 0x80U
+#define KIND_HAS_TIE     0x40U
 #define ACK_BYTES        (128U << 10) /* are worth an acknowledgement before the next tick */
 
 struct routes {
@@ -81,9 +82,12 @@ static void send_parcels(struct cluster_link *link)
     while (route->waiting.first && buffer_len(&link->out) < enough) {
         struct parcel *parcel = end_wait(route);
         const size_t begun = peer_message_begin(link, LINK_PARCEL);
-        write_byte(&link->out, parcel->kind | (parcel->is_optional ? KIND_IS_OPTIONAL : 0));
+        const bool has_tie = parcel->tie && link->protocol >= PROTOCOL_0_5;
+        write_byte(&link->out, parcel->kind | (parcel->is_optional ? KIND_IS_OPTIONAL : 0) |
+                                   (has_tie ? KIND_HAS_TIE : 0));
         write_byte(&link->out, parcel->partition);
         write_varint(&link->out, parcel->exchange);
+        if (has_tie) write_varint(&link->out, parcel->tie);
         buffer_append(&link->out, parcel->bytes, parcel->len);
         link_message_end(&link->out, begun);
         link->sent_parcels++;
@@ -97,9 +101,10 @@ static void send_parcels(struct cluster_link *link)
 static void receive_parcel(struct cluster_link *link, struct reader *reader)
 {
     const uint8_t first = read_byte(reader);
-    const enum parcel_kind kind = first & ~KIND_IS_OPTIONAL;
+    const enum parcel_kind kind = first & ~(KIND_IS_OPTIONAL | KIND_HAS_TIE);
     const uint16_t partition = read_byte(reader);
     const uint64_t exchange = read_varint(reader);
+    const uint64_t tie = first & KIND_HAS_TIE ? read_varint(reader) : 0;
     const struct slice bytes = read_rest(reader);
     reader_require(reader, kind <= PARCEL_ABORT);
     if (reader->failed || link->thread->stop_us) return;
@@ -110,6 +115,7 @@ static void receive_parcel(struct cluster_link *link, struct reader *reader)
     }
     parcel->last_alias = link->last_alias;
     parcel->is_optional = first & KIND_IS_OPTIONAL;
+    parcel->tie = tie;
     link->route->received++;
     link->route->unacked_bytes += sizeof *parcel + bytes.len;
     if (kind == PARCEL_CANCEL) drop_replies(link->route, exchange);

@@ -102,24 +102,78 @@ def a_table_is_replaced_at_once_on_all_members(t):
                 server.kill()
 
 
+def lose_writer_after_removal(cluster, old, *names):
+    """The peer must have the value under one of the names."""
+    reader = cluster.nodes[2].conn(timeout=300)
+    true(BY_REPAIR in cluster.nodes[1].log(), 'it did not fit')
+    wait_until(lambda: not reader('EXISTS', old), 300, 'the peer has removed the old name', 0.001)
+    cluster.lose(1)
+    wait_until(lambda: reader('EXISTS', *names), 20, 'the peer has a new name')
+    true([FIELDS, value(FIELDS - 1)] in [[reader('LLEN', name), reader('LINDEX', name, -1)] for name in names], 'whole')
+
+
+def make_list(c, key):
+    for first in range(0, FIELDS, 1000):
+        c('RPUSH', key, *map(value, range(first, first + 1000)))
+    equal(c('WAIT', 1, 0), 1)
+
+
 @suite.test
 def a_renamed_value_survives_its_writer(t):
     """Over a long line, in a transaction that writes to many other partitions too."""
     others = [('SET', 'other%d' % i, 1) for i in range(40)]
     for order, old, new in ('eventual', 'k0', 'k1'), ('eventual', 'k1', 'k0'), ('causal', 'k0', 'k1'):
         with Cluster(t, 2, [*NODE, '--consistency', order]) as cluster:
-            c, reader = (cluster.nodes[node].conn(timeout=300) for node in (1, 2))
-            for first in range(0, FIELDS, 1000):
-                c('RPUSH', old, *map(value, range(first, first + 1000)))
-            equal(c('WAIT', 1, 0), 1)
+            c = cluster.nodes[1].conn(timeout=300)
+            make_list(c, old)
             cluster.network.delay_between({1: 'a', 2: 'b'}, 0.04)
             c.pipeline([('MULTI',), ('RENAME', old, new), *others])
             equal(set(c('EXEC')), {b'OK'})
-            true(BY_REPAIR in cluster.nodes[1].log(), 'it did not fit')
-            wait_until(lambda: not reader('EXISTS', old), 300, 'the peer has removed the old name', 0.001)
-            cluster.lose(1)
-            wait_until(lambda: reader('EXISTS', new), 20, 'the peer has the new name')
-            equal([reader('LLEN', new), reader('LINDEX', new, -1)], [FIELDS, value(FIELDS - 1)])
+            lose_writer_after_removal(cluster, old, new)
+
+
+@suite.test
+def a_value_that_is_renamed_during_its_repair_survives_its_writer(t):
+    with Cluster(t, 2, NODE) as cluster:
+        c = cluster.nodes[1].conn(timeout=300)
+        make_list(c, 'k0')
+        cluster.network.delay_between({1: 'a', 2: 'b'}, 0.04)
+        sent = cluster.network.bytes_to(2)
+        c('RENAME', 'k0', 'k1')
+        wait_until(lambda: cluster.network.bytes_to(2) > sent + 200000, 60, 'the repair has begun', 0.001)
+        c('RENAME', 'k1', 'k2')
+        lose_writer_after_removal(cluster, 'k0', 'k1', 'k2')
+
+
+@suite.test
+def a_renamed_value_survives_its_writer_on_a_peer_that_was_cut_off(t):
+    """The peer gets no frame of the operation: later writes have pushed that out of the backlog."""
+    with Cluster(t, 2, [*NODE, '--cluster-backlog-size', '1mb']) as cluster:
+        c = cluster.nodes[1].conn(timeout=300)
+        make_list(c, 'k0')
+        cluster.network.isolate(2)
+        cluster.network.close_cut_links()
+        c('RENAME', 'k0', 'k1')
+        for _ in range(100):
+            c('SET', 'other', NOISE[:100000])
+        cluster.network.delay_between({1: 'a', 2: 'b'}, 0.04)
+        cluster.heal()
+        lose_writer_after_removal(cluster, 'k0', 'k1')
+
+
+@suite.test
+def large_scripts_without_a_pause_reach_the_peer(t):
+    script = CHURN[1] + " redis.call('INCR', 'rounds')"
+    with Cluster(t, 2, NODE) as cluster:
+        c = cluster.nodes[1].conn(timeout=300)
+        cluster.network.delay_between({1: 'a', 2: 'b'}, 0.04)
+
+        def has_arrived():
+            c('EVAL', script, 1, 'k', LIMIT_MB * 150, NOISE[:4000])
+            return cluster.call(2, 'EXISTS', 'rounds')
+        wait_until(has_arrived, 120, 'the peer has some', 0)
+        true(BY_REPAIR in cluster.nodes[1].log(), 'it did not fit')
+        cluster.wait_equal()
 
 
 @suite.test

@@ -16,12 +16,21 @@ void exchange_post(struct peers_shard *own, struct parcel *parcel)
     own->lane->wakes = true;
 }
 
+static uint64_t find_tie(const struct cluster *cluster, const struct parcel *parcel)
+{
+    const struct cluster_partition *part = &cluster->partitions[parcel->partition];
+    if (parcel->kind == PARCEL_STAGED) return part->receiver->tie;
+    const uint64_t acked = atomic_load(&cluster->nodes[parcel->route->node].ever_acked);
+    return parcel->kind == PARCEL_REPLY && part->tie > acked ? part->tie : 0;
+}
+
 bool exchange_answer(struct peers_shard *own, const struct parcel *to, enum parcel_kind kind,
                      struct slice bytes)
 {
     struct parcel *parcel = parcel_create(to->route, kind, to->partition, to->exchange, bytes);
     if (!parcel) return false;
     parcel->is_optional = kind == PARCEL_OPEN && to->kind == PARCEL_COMPARE;
+    parcel->tie = find_tie(own->cluster, parcel);
     exchange_post(own, parcel);
     return true;
 }

@@ -26,6 +26,7 @@ struct cluster_exchange {
     /* a receiver's */
     bool has_opened, is_reported; /* the cluster thread knows that it is staged */
     bool stays_open;              /* repair_receiver_stay_open() */
+    uint64_t tie;                 /* the last that the source has named (../pass.c); or 0 */
     uint64_t number;              /* of the parcel that has begun or last refreshed it */
     struct spill spool;           /* its memory counts in cluster->staged_bytes */
     uint64_t unwritten_bytes;     /* its part of cluster->unwritten_bytes */

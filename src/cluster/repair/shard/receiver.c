@@ -45,7 +45,7 @@ static bool is_cancelled(const struct peers_shard *own, const struct cluster_exc
  * if its source has gone since. */
 static bool is_due_to_join(const struct peers_shard *own, const struct cluster_exchange *exchange)
 {
-    return exchange->first->joins_later && exchange->status == REPAIR_STAGED &&
+    return exchange->tie && exchange->status == REPAIR_STAGED &&
            exchange->number <= atomic_load(&own->cluster->joinable_exchange);
 }
 
@@ -113,14 +113,30 @@ void peers_receiver_open(struct peers_shard *own, struct cluster_partition *part
     /* An exchange that stays open holds no writes on account of eviction (R3). */
     const bool awaits_causes =
         own->cluster->is_causal && !(atomic_load(&own->cluster->causal.joins) & CAUSAL_MAY_JOIN);
-    exchange->stays_open =
-        parcel->kind == PARCEL_START && (awaits_causes || parcel->yields_to_clients || parcel->joins_later);
+    exchange->stays_open = parcel->kind == PARCEL_START && (awaits_causes || parcel->yields_to_clients);
     (exchange->stays_open ? repair_receiver_stay_open : repair_receiver_stop_before_join)(exchange->receiver);
     exchange->number = parcel->exchange;
     exchange->first = parcel;
     exchange_note_progress(exchange);
     exchange->large_removals = crdt_large_removals(part->crdt);
     part->receiver = exchange;
+}
+
+static bool is_copy(const struct peers_shard *own, unsigned partition)
+{
+    return !own->has_served || !bitmap_has(&own->map->served, partition);
+}
+
+/* A node that copies into an empty partition has nothing to lose. */
+static void note_tie(const struct peers_shard *own, struct cluster_partition *part, uint64_t tie)
+{
+    struct cluster_exchange *exchange = part->receiver;
+    if (is_copy(own, exchange->first->partition) && !partition_count_hint(crdt_partition(part->crdt), false))
+        return;
+    exchange->tie = tie;
+    if (exchange->first->kind != PARCEL_START) return;
+    exchange->stays_open = true;
+    repair_receiver_stay_open(exchange->receiver);
 }
 
 void peers_receiver_feed(struct peers_shard *own, struct cluster_partition *part, const struct parcel *parcel)
@@ -130,6 +146,7 @@ void peers_receiver_feed(struct peers_shard *own, struct cluster_partition *part
                                            parcel->last_alias};
     struct slice message;
     exchange_note_progress(exchange);
+    if (parcel->tie) note_tie(own, part, parcel->tie);
     for (struct slice rest = {parcel->bytes, parcel->len}; rest.len && exchange->status < REPAIR_DONE;) {
         exchange->status =
             repair_take_message(&rest, &message)
@@ -202,9 +219,11 @@ static void count_join(struct peers_shard *own, const struct cluster_exchange *e
     struct cluster *cluster = own->cluster;
     shared_add(&cluster->changed, exchange->first->partition);
     if (exchange->has_news) peers_add_barrier(own, exchange->first->partition);
+    if (exchange->has_news && exchange->tie) /* for those that repair from this node */
+        cluster->partitions[exchange->first->partition].tie = atomic_load(&cluster->epochs.now);
     atomic_fetch_add(&cluster->repaired_keys, exchange->joined_keys);
-    const bool is_copy = !own->has_served || !bitmap_has(&own->map->served, exchange->first->partition);
-    if (is_copy && exchange->joined_keys) peers_want_ranks(own, exchange->first->partition);
+    if (is_copy(own, exchange->first->partition) && exchange->joined_keys)
+        peers_want_ranks(own, exchange->first->partition);
     if (exchange->first->kind != PARCEL_COMPARE) return;
     atomic_fetch_add(&cluster->compared_partitions, 1);
     if (exchange->has_news || exchange->has_missing || !own->joined_keys) return;
@@ -257,23 +276,25 @@ bool peers_repair_join(struct peers_shard *own, unsigned partition)
     return finish_receiver(own, partition);
 }
 
-/* On a causal node, a join that brings no new change keeps the order as it is. Anti-entropy leaves any other
- * to the frames. So it does where a join would disconnect the subscribers of keyspace events, and where
- * a frame waits for a partition that it took for idle, as the change may be one half of a RENAME. */
+static bool may_join(struct peers_shard *own, const struct cluster_exchange *exchange)
+{
+    return own->cluster->is_causal ? peers_causal_may_join(own->cluster, exchange->first->route->node)
+                                   : is_due_to_join(own, exchange);
+}
+
+/* New changes wait for other partitions on a causal node, and if they are tied. Anti-entropy leaves these to
+ * the frames, and also those whose join would disconnect the subscribers of keyspace events. */
 static void run_staged(struct peers_shard *own, unsigned p)
 {
     struct cluster_partition *part = &own->cluster->partitions[p];
     struct cluster_exchange *exchange = part->receiver;
-    const bool needs_order = own->cluster->is_causal && has_news(part);
+    const bool needs_order = (own->cluster->is_causal || exchange->tie) && has_news(part);
     const bool needs_events = atomic_load(&own->cluster->events.listeners[p]) && has_news(part);
-    const bool awaits_others = exchange->first->joins_later && !is_due_to_join(own, exchange);
     /* A handover that has begun meanwhile would drop these changes without their being confirmed. */
     const bool is_sealed = shared_has(&own->cluster->spread.ignored, p);
-    const bool is_busy = exchange->first->needs_idle && part->queues && has_news(part);
-    if (is_sealed || is_busy || ((needs_order || needs_events) && exchange->first->kind == PARCEL_COMPARE)) {
+    if (is_sealed || ((needs_order || needs_events) && exchange->first->kind == PARCEL_COMPARE)) {
         end_receiver(own, part, PARCEL_SKIPPED);
-    } else if (awaits_others ||
-               (needs_order && !peers_causal_may_join(own->cluster, exchange->first->route->node))) {
+    } else if (needs_order && !may_join(own, exchange)) {
         if (!exchange->is_reported)
             exchange->is_reported = exchange_answer(own, exchange->first, PARCEL_STAGED, SLICE(""));
     } else if (peers_repair_can_join(part)) {
@@ -305,9 +326,11 @@ static enum peers_progress compare(struct peers_shard *own, unsigned p, int64_t 
         peers_repair_give_up(own, p, "eviction has made more of it differ than anti-entropy takes at once");
         return PEERS_IDLE;
     }
-    /* Anti-entropy would fetch all of a large key that was removed here meanwhile. */
+    /* Anti-entropy would fetch all of a large key that was removed here meanwhile, or that it cannot join. */
+    const bool has_removed =
+        exchange->large_removals != crdt_large_removals(part->crdt) && !MUTANT(fetches_removed_key);
     if (exchange->first->kind == PARCEL_COMPARE && exchange->status < REPAIR_STAGED &&
-        exchange->large_removals != crdt_large_removals(part->crdt) && !MUTANT(fetches_removed_key)) {
+        (has_removed || exchange->tie)) {
         peers_receiver_skip(own, part);
         return PEERS_IDLE;
     }

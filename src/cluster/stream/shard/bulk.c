@@ -3,7 +3,7 @@
  *
  * Its changes are dropped from the lane. The frame gets a barrier for each of their partitions instead, and
  * then the operation's other entries. So a peer applies nothing later to these partitions, and does not
- * acknowledge the frame, before it has repaired them, which it does together (repair/pass.c). Only shards can
+ * acknowledge the frame, before it has repaired them, which it does together (*ties*, repair/pass.c). Only shards can
  * serve a repair, so they stay during a stop until the linked peers have done that.
  *
  * Tests: test/blackbox/memory/large_operations_test.py, `weft-sim --pieces`. */
@@ -28,9 +28,10 @@ static bool fits(struct peers_shard *own, struct partition *partition)
     return headroom_has_room(own->shard, needed - (spare > 0 ? spare : 0));
 }
 
-/* Either a shard that stops sees the count, or this one sees the stop. */
+/* An older peer knows no ties. Either a shard that stops sees the count, or this one sees the stop. */
 static bool begin(struct peers_shard *own)
 {
+    if (atomic_load(&own->cluster->protocol) < PROTOCOL_0_5) return false;
     atomic_fetch_add(&own->cluster->open_bulks, 1);
     own->is_bulk = !atomic_load(&shard_node(own->shard)->stop);
     if (!own->is_bulk) atomic_fetch_sub(&own->cluster->open_bulks, 1);
@@ -81,7 +82,11 @@ void peers_bulk_end(struct peers_shard *own)
 {
     struct cluster *cluster = own->cluster;
     struct cluster_shard *shared = &cluster->shards[shard_index(own->shard)];
-    atomic_store(&shared->bulk_position, atomic_load(&shared->position));
+    const uint64_t position = atomic_load(&shared->position);
+    const struct bitmap256 tied = bitmap_count(&own->changed) > 1 ? own->changed : (struct bitmap256){0};
+    for (int p = bitmap_next(&tied, 0); p >= 0; p = bitmap_next(&tied, (unsigned)p + 1))
+        cluster->partitions[p].tie = position;
+    atomic_store(&shared->bulk_position, position);
     atomic_fetch_sub(&cluster->open_bulks, 1);
     own->is_bulk = false;
 }
