@@ -5,6 +5,7 @@
 #include "store/mutate/mutate.h"
 
 #define WORK_BYTES 1024U
+#define NAME_BYTES 4U /* of a nested cell cost about as much as a cell: each step of its path is a search */
 
 struct walk {
     struct open_key *k;
@@ -32,7 +33,9 @@ static bool visit_cell(void *context, enum item_type type, struct slice name, st
     if (!cell_is_empty(cell)) walk->visit(walk->context, type, name, cell);
     walk->k->failed |= cell->failed;
     cell_free(cell);
-    if (walk->is_whole) crdt_count_cell(walk->k->crdt);
+    if (!walk->is_whole) return false;
+    if (UNLIKELY(cell_type_of(type)->nested != NULL)) walk->k->crdt->cells_counted += name.len / NAME_BYTES;
+    crdt_count_cell(walk->k->crdt);
     return false;
 }
 

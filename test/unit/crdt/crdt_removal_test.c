@@ -146,6 +146,21 @@ static void test_a_receiver_pauses_only_if_it_has_to_look(void **state)
     world_end();
 }
 
+static void test_a_receiver_pauses_sooner_in_a_deep_document(void **state)
+{
+    unsigned pauses = 0;
+    world_begin("a small, deep document meets a concurrent string", 1, 3, 0);
+    run(A, "JSON.SET k $ {\"a\":{\"b\":{\"c\":{\"d\":{}}}}}");
+    for (unsigned n = 0; n < LIMIT(pause_cells) / 4; n++) run(A, "JSON.SET k $.a.b.c.d.m%u 1", n);
+    run(B, "SET k v");
+    world.skips_verify = true;
+    crdt_allow_pauses(A->crdt, count_pause, &pauses);
+    deliver(A, B, UINT32_MAX);
+    crdt_allow_pauses(A->crdt, NULL, NULL);
+    assert_true(pauses > 2);
+    world_end();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -155,6 +170,7 @@ int main(void)
         world_test(test_remains_outlast_an_absent_member),
         world_test(test_a_key_is_removed_twice_before_any_report),
         world_test(test_a_receiver_pauses_only_if_it_has_to_look),
+        world_test(test_a_receiver_pauses_sooner_in_a_deep_document),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
