@@ -8,6 +8,7 @@
  * home keys are spread over all partitions. Those only have to end equal on all nodes (home/home.c). */
 #include "sim/apps/home/home.h"
 
+#include <limits.h>
 #include <stdlib.h>
 
 #include "base/buffer.h"
@@ -110,6 +111,8 @@ static void send_batch(struct run *run, uint32_t families)
     const bool is_home = home == HOME_ALL || (home && !draw_one_in(&run->workload, 3));
     struct process *process = apps_draw_node(run);
     struct app *app = &types->clients[process->index][is_home];
+    /* With `large`, no command may visit many elements, and each SET of a key repeats up to 128 removals. */
+    const int most_words = run->plan.settings.large ? 64 : INT_MAX;
     char prefix[48];
     if (!app_open(app, process, NULL)) return;
     if (!is_home)
@@ -122,7 +125,7 @@ static void send_batch(struct run *run, uint32_t families)
         workload_draw(&types->workload, 0, types->units++, io_sim_realtime_us(process->world) / 1000,
                       &types->unit);
         for (int i = 0; i < types->unit.count; i++)
-            if (is_confined(&types->unit.commands[i]))
+            if (is_confined(&types->unit.commands[i]) && types->unit.commands[i].argc <= most_words)
                 send_command(app, &types->unit.commands[i], prefix);
     }
 }
