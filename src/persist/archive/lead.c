@@ -354,7 +354,8 @@ static bool fill_folder(struct archive *a)
         const int64_t began_ms = archive_time_ms(a);
         if (is_member && !lead_is_deserted(a, &deserted)) return false;
         /* The request of a writer that has died can arrive late. One that lives writes again. */
-        if (!deserted && a->stored.head.time_ms < began_ms && !lead_is_deserted(a, &deserted)) return false;
+        const bool is_late = !deserted && a->stored.head.time_ms < began_ms;
+        if (is_late && !MUTANT(late_manifest_is_a_writer) && !lead_is_deserted(a, &deserted)) return false;
         if (!deserted) return join_writer(a);
         if (!has_nothing(a) && !restore_choose(a)) return false;
         a->timeline = a->settings.restore_ms ? timeline_make(a->settings.restore_ms, a->stored.head.chain)
