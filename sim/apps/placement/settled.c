@@ -3,7 +3,8 @@
  * The oracle `whole`, by docs/operate/placement.md:
  *  - Such a key never reads as absent, unless it was evicted, faults have destroyed all its copies, or two nodes
  *    have been apart for the documented wait. That is the grace. It is the start wait for a node that has full
- *    copies or an outdated one, and none for a node that does not know a member which has the key.
+ *    copies or an outdated one, and none for a node that does not know a member which has the key. For an
+ *    outdated copy, a holder with a hung shard counts as apart.
  *  - Once the grace is over for the nodes that are down, the others serve every key. */
 #include "sim/apps/placement/placement.h"
 
@@ -86,6 +87,21 @@ static int64_t find_wait_us(const struct process *process, int key)
     return INT64_C(1000) * (is_short ? start_wait_ms : grace_ms);
 }
 
+/* A node with an outdated copy has waited for a holder that cannot give a repair, as a shard of it hangs. */
+static bool has_awaited_hung_holder(const struct process *process, int key)
+{
+    struct run *run = process->run;
+    const int64_t now_us = run_now_us(run);
+    const struct bitmap256 *copies = &cluster_inspect(process->node->cluster).wholeness->copies;
+    if (!bitmap_has(copies, tag_at(run, tag_of(run, key))->partition) ||
+        now_us < process->started_us + INT64_C(1000) * run->plan.settings.start_wait_ms)
+        return false;
+    FOR_RUNNING(other, run) {
+        if (has_key(other, key) && condition_of(other)->until_us[AILS_STALL] > now_us) return true;
+    }
+    return false;
+}
+
 /* At the moment when a node begins to serve a partition without its key. */
 static void on_step(struct process *process, int actor)
 {
@@ -102,7 +118,8 @@ static void on_step(struct process *process, int actor)
         if (was_served || has_key(process, key)) continue;
         const int64_t wait_us = find_wait_us(process, key);
         if (!copy->is_served) copy->wait_us = wait_us;
-        if (copy->is_served && (!wait_us || settled->apart_us + CONTACT_US >= copy->wait_us))
+        if (copy->is_served && (!wait_us || settled->apart_us + CONTACT_US >= copy->wait_us ||
+                                has_awaited_hung_holder(process, key)))
             settled->may_be_absent[key] = true;
     }
 }
