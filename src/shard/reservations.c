@@ -78,6 +78,13 @@ static struct follow_table *table_at(const struct shard *shard, uint16_t partiti
     return keyspace_at(shard->node->partitions, partition_index)->follows;
 }
 
+/* For follow_add_target(): none if the two share a lock. */
+static int target_of(const struct reservation *leader, const struct reservation_follower *name)
+{
+    const int target = name->partition_index % PARTITION_COUNT;
+    return target == follow_partition_index(leader->key) % PARTITION_COUNT ? -1 : target;
+}
+
 void reservation_follow(struct shard *shard, struct reservation *leader, struct followed *key,
                         struct reservation **own)
 {
@@ -91,8 +98,7 @@ void reservation_follow(struct shard *shard, struct reservation *leader, struct 
     name.serial = (*own)->serial;
     for (unsigned i = 0; i < leader->follower_count; i++)
         if (leader->followers[i].serial == name.serial) return;
-    if (!follow_add_target(table_at(shard, follow_partition_index(leader->key)),
-                           name.partition_index % PARTITION_COUNT))
+    if (!follow_add_target(table_at(shard, follow_partition_index(leader->key)), target_of(leader, &name)))
         return;
     leader->followers[leader->follower_count++] = name;
     (*own)->leader_count++;
@@ -109,8 +115,7 @@ static struct reservation *find_follower(const struct shard *shard, const struct
 static void drop_target(const struct shard *shard, const struct reservation *leader,
                         const struct reservation_follower *name)
 {
-    follow_drop_target(table_at(shard, follow_partition_index(leader->key)),
-                       name->partition_index % PARTITION_COUNT);
+    follow_drop_target(table_at(shard, follow_partition_index(leader->key)), target_of(leader, name));
 }
 
 bool reservation_wake_followers(struct shard *shard, struct reservation *leader, const struct bitmap256 *held)

@@ -93,6 +93,18 @@ def with_a_replication_factor(t):
 
 
 @suite.test
+def within_one_partition(t):
+    with placed(t, 2, 1) as cluster:
+        entry, holder = cluster.nodes[1], cluster.nodes[2]
+        keys = {'@' + name: '{%s}%s' % (key_on(cluster, 2), name) for name in 'abcds'}
+        a, b, *rest = keys.values()
+        first, second = block(entry, ('BLPOP', a, b, 0), ('BLPOP', b, 0))
+        holder.conn().pipeline([('MULTI',), ('RPUSH', a, 'x'), ('RPUSH', b, 'y'), ('EXEC',), ('DEL', *rest)])
+        equal([plain(first.read())[1], plain(second.read())[1]], [b'x', b'y'])
+        check_cases(holder, entry, holder, keys)
+
+
+@suite.test
 def crowds_and_long_chains(t):
     with homed(t, 2) as cluster:
         node = wait_home(cluster)
