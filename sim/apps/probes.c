@@ -228,13 +228,31 @@ static void check_majority(struct run *run, int64_t since_us)
                  (int)((run_now_us(run) - served_us) / 1000000), majority, home_latest(run)->id);
 }
 
+/* It could not know of such a cut when it was last asked, which is one period ago, and the probes may have
+ * missed the moment since the cut before. */
+static bool is_newly_cut(const struct process *process)
+{
+    const int64_t cut_at_us = condition_of(process)->cut_at_us;
+    return cut_at_us && cut_at_us > run_now_us(process->run) - PERIOD_US - UNNOTICED_US;
+}
+
+/* Commands for a holder without a link go through a peer, over a link that is not this node's. */
+static bool has_newly_cut_detour(const struct process *process)
+{
+    struct run *run = process->run;
+    FOR_RUNNING(holder, run) {
+        if (holder != process && !atomic_load(&process->node->cluster->nodes[holder->id].is_linked) &&
+            is_newly_cut(holder))
+            return true;
+    }
+    return false;
+}
+
 static bool may_seem_healthy(const struct process *process, int64_t since_us)
 {
     struct run *run = process->run;
-    /* It could not know of a new cut when it was last asked, which is one period ago, and the probes may
-     * have missed the moment since the cut before. */
-    const int64_t cut_at_us = condition_of(process)->cut_at_us;
-    const bool has_new_cut = cut_at_us && cut_at_us > run_now_us(run) - PERIOD_US - UNNOTICED_US;
+    const bool has_new_cut =
+        is_newly_cut(process) || (run->plan.settings.factor && has_newly_cut_detour(process));
     return run_exempts(run, EXEMPT_HEALTH_NOISE, nemesis_of(run)->noise_until_us > since_us) ||
            run_exempts(run, EXEMPT_HEALTH_NEW_CUT, has_new_cut);
 }
