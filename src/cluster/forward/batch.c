@@ -146,13 +146,13 @@ void batch_copy_to_other_shards(struct forward_shard *own, const struct forward_
 }
 
 /* The link is looked at last, because the cluster thread closes it before it marks the end of a pause. */
-static bool is_abandoned(struct forward_shard *own, const struct transit_batch *batch)
+bool batch_is_abandoned(struct forward_shard *own, unsigned node, uint64_t link)
 {
-    if (batch->node != own->self && transit_was_paused(own->transit, shard_monotonic_us(own->shard))) {
-        break_link(own, batch->node);
+    if (node != own->self && transit_was_paused(own->transit, shard_monotonic_us(own->shard))) {
+        break_link(own, node);
         return true;
     }
-    return batch->link != forward_session(own, batch->node);
+    return link != forward_session(own, node);
 }
 
 static struct reader records_of(const struct transit_batch *batch)
@@ -187,7 +187,7 @@ static void take_batch(struct forward_shard *own, const struct transit_batch *ba
     struct reader reader = records_of(batch);
     const bool has_requests = transit_batch_kind(batch) == LINK_REQUESTS;
     DCHECK((has_requests || transit_batch_kind(batch) == LINK_REPLIES) && source.lane < TRANSIT_LANES);
-    if (has_requests && is_abandoned(own, batch)) return;
+    if (has_requests && batch_is_abandoned(own, batch->node, batch->link)) return;
     if (batch->node == own->self && source.lane != own->lane) return; /* of a shard that has ended */
     if (batch->link == own->void_links[batch->node]) return;
     own->is_batch_overdue = false;

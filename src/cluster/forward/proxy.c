@@ -355,7 +355,7 @@ void proxy_check(struct forward_shard *own, struct forward_client *client)
         source->node != own->self && transit_taker(own->transit, source->node, source->lane) != own->lane;
     const bool has_to_go = is_misplaced || atomic_load(&shard_node(own->shard)->stop);
     if (own->reset_nodes & forward_bit(source->node)) client->proxy.doubt = syncs_begin(own);
-    if (source->link != forward_session(own, source->node) || (has_to_go && !client->proxy.is_running))
+    if (batch_is_abandoned(own, source->node, source->link) || (has_to_go && !client->proxy.is_running))
         dismiss(own, client);
     else if (has_to_go)
         interrupt(own, client);

@@ -1,6 +1,7 @@
 /* The service: follows the map and the links, and sends and receives batches. See forward.h. */
 #include "cluster/forward/internal.h"
 
+#include "base/mutant.h"
 #include "cluster/events/shard/service.h"
 #include "replication/primary/followers.h"
 #include "session/waiter.h"
@@ -183,6 +184,8 @@ static void follow_links(struct forward_shard *own, uint32_t link_changes)
 static void before_commands(struct shard *shard)
 {
     struct forward_shard *own = forward_state(shard);
+    if (own->proxy_count && !MUTANT(waiting_proxy_outlasts_pause))
+        own->sweeps |= transit_was_paused(own->transit, shard_monotonic_us(shard));
     const uint32_t link_changes = atomic_load(&own->transit->link_changes);
     const uint32_t takers = atomic_load(&own->transit->takers);
     batch_receive_all(own, &own->transit->shards[own->lane].inbox);
