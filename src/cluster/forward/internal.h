@@ -466,7 +466,7 @@ void batch_send_all(struct forward_shard *own);
 void batch_receive_all(struct forward_shard *own, struct inbox *inbox); /* and those that were held */
 /* Nobody waits for the requests that have come from this node in this session. */
 bool batch_is_abandoned(struct forward_shard *own, unsigned node, uint64_t link);
-void batch_drop_held(struct forward_shard *own);                        /* the shard ends */
+void batch_drop_held(struct forward_shard *own); /* the shard ends */
 /* A request without fields. After CONFIG SET shards, its proxy may be on another shard than its taker. */
 void batch_copy_to_other_shards(struct forward_shard *own, const struct forward_source *source,
                                 enum request_kind kind);

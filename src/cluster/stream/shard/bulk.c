@@ -3,7 +3,7 @@
  *
  * Its changes are dropped from the lane. The frame gets a barrier for each of their partitions instead, and
  * then the operation's other entries. So a peer applies nothing later to these partitions, and does not
- * acknowledge the frame, before it has repaired them, which it does together (*ties*, repair/pass.c). Only shards can
+ * acknowledge the frame, before it has repaired them, which it does together (repair/pass.c). Only shards can
  * serve a repair, so they stay during a stop until the linked peers have done that.
  *
  * Tests: test/blackbox/memory/large_operations_test.py, `weft-sim --pieces`. */
