@@ -203,7 +203,7 @@ static void share(struct shard *shard, const struct order *order, const struct a
 {
     const int end = slice_is_word(order->argv[1], "SETUSER") ? 3 : order->argc;
     for (int i = 2; i < end; i++) settings_note_user(shard, before, order->argv[i]);
-    settings_commit_users(shard, before, part);
+    if (settings_commit(shard)) settings_await_write(shard, part);
 }
 
 static void users_change(struct shard *shard, void *argument, struct scatter_part *part)

@@ -1,7 +1,6 @@
 /* What clients' commands do to the entries. See settings.h. */
 #include "cluster/settings/internal.h"
 
-#include "base/mutant.h"
 #include "shard/disk_wait.h"
 
 static int64_t now_ms_of(const struct shard *shard)
@@ -57,28 +56,6 @@ void settings_await_write(struct shard *shard, struct scatter_part *part)
 {
     disk_wait_let_others_answer(shard, part);
     disk_wait(part, check_write);
-}
-
-/* A write that is open may have begun before the change. */
-static void store_all(struct shard *shard, void *argument, struct scatter_part *part)
-{
-    if (settings_commit_files(shard))
-        disk_wait(part, check_write);
-    else if (settings_of(shard)->last.is_open)
-        disk_wait(part, store_all);
-}
-
-void settings_commit_users(struct shard *shard, const struct acl *before, struct scatter_part *part)
-{
-    const bool may_revoke = settings_are_shared(shard) &&
-                            shard_node(shard)->acl->altered != before->altered &&
-                            !MUTANT(revocation_is_stored_later);
-    if (settings_commit(shard)) {
-        settings_await_write(shard, part);
-    } else if (may_revoke) {
-        disk_wait_let_others_answer(shard, part);
-        store_all(shard, NULL, part);
-    }
 }
 
 /* ---- users ---- */

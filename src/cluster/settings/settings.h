@@ -67,8 +67,6 @@ void settings_note_saved_users(struct shard *shard, struct acl *users, uint64_t 
 bool settings_commit(struct shard *shard);       /* after a change, unless that was done just now */
 bool settings_commit_files(struct shard *shard); /* after CONFIG REWRITE and ACL SAVE */
 void settings_await_write(struct shard *shard, struct scatter_part *part); /* see shard/disk_wait.h */
-/* Commits and awaits. A change that does more than add users is always stored before its reply. */
-void settings_commit_users(struct shard *shard, const struct acl *before, struct scatter_part *part);
 
 /* ---- for DOCTOR ---- */
 
