@@ -52,6 +52,7 @@ struct wholeness_state {
     uint64_t creditors[PARTITION_COUNT];
     struct wholeness_notice notice;
     uint64_t notice_round;
+    struct bitmap256 missing;     /* given up, and served without their data ever since */
     bool has_foreign_data;        /* imported or restored, so it is all that the node should have */
     uint64_t awaited;             /* the creditors for which some partition waits */
     uint64_t awaited_if_unlinked; /* ... would wait from the moment at which their links close */

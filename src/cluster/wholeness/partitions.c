@@ -155,6 +155,17 @@ static struct wholeness_notice find_given_up(const struct cluster_thread *t, con
     return all;
 }
 
+/* A partition that was given up stays missing after its holder has returned, until the data has arrived. */
+static unsigned count_missing(struct cluster_thread *t, struct bitmap256 given_up)
+{
+    struct wholeness_state *own = &t->wholeness;
+    own->missing = bitmap_or(own->missing, own->notice.given_up);
+    for (int p = bitmap_next(&own->missing, 0); p >= 0; p = bitmap_next(&own->missing, (unsigned)p + 1))
+        if (!is_served(t, (unsigned)p) || !own->creditors[p]) bitmap_drop(&own->missing, (unsigned)p);
+    given_up = bitmap_or(given_up, own->missing);
+    return bitmap_count(&given_up);
+}
+
 void wholeness_end_step(struct cluster_thread *t, const struct spread_view *view, bool has_share)
 {
     struct wholeness_shared *shared = &t->shared->wholeness;
@@ -177,7 +188,7 @@ void wholeness_end_step(struct cluster_thread *t, const struct spread_view *view
     for (size_t i = 0; i < ARRAY_LEN(shared->whole.words); i++)
         atomic_store(&shared->whole.words[i], t->wholeness.notice.whole.words[i]);
     atomic_store(&shared->awaits_creditor, (t->wholeness.awaited & t->wholeness.members.reported) != 0);
-    atomic_store(&shared->missing, bitmap_count(&all.given_up));
+    atomic_store(&shared->missing, count_missing(t, all.given_up));
     atomic_store(&shared->partitions, all.creditors ? WHOLENESS_GIVEN_UP
                                       : is_lacking  ? WHOLENESS_LACKING
                                                     : WHOLENESS_WHOLE);

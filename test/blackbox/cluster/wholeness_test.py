@@ -125,8 +125,8 @@ def an_outdated_copy_waits_from_its_last_contact(t):
 @suite.test
 def a_new_disk_waits_for_the_other_holder_and_all_nodes_report_giving_up(t):
     with placed(t, 3, 2, *DURABLE, '--cluster-grace-ms', 600000) as cluster:
-        key = key_on(cluster, 2, 3)
-        cluster.call(2, 'SET', key, 'stored')
+        key, value = key_on(cluster, 2, 3), random.Random(1).randbytes(100000)
+        cluster.call(2, 'SET', key, value)
         cluster.wait_stable()
         end(cluster.nodes[3], in_order=True)
         start_empty(cluster.nodes[2])
@@ -140,10 +140,13 @@ def a_new_disk_waits_for_the_other_holder_and_all_nodes_report_giving_up(t):
             wait_said(cluster.nodes[node], MISSING)
         equal(cluster.call(1, 'GET', key), None)
 
+        cluster.network.rates = {(1, 2): 1e5, (3, 2): 1e5}   # the holder is back well before its keys are
         cluster.nodes[3].start()
         for node in 1, 2:
             wait_until(lambda: not number(cluster, node, 'partitions_missing'), 60, 'node %d has all' % node)
-        equal(cluster.wait_equal()[key.encode()][1], b'stored')
+        true(cluster.call(2, 'GET', key) == value, 'the key is back when nothing counts as missing')
+        cluster.network.rates = {}
+        true(cluster.wait_equal()[key.encode()][1] == value, 'all nodes read it')
 
 
 @suite.test
