@@ -185,6 +185,25 @@ static bool revokes(const struct user_edit *user, struct slice credential, uint6
            !has_ended_since(edit, user->history, find_ended_ms(user, credential, count));
 }
 
+/* Has another node's edit brought a new password after that time? Then it has replaced all earlier ones. */
+static bool is_rotated_after(const struct user_edit *user, uint64_t at_ms)
+{
+    const struct edit *edit = user->edit;
+    uint64_t times_ms[FACT_KINDS];
+    for (struct credential_walk walk = setting_walk(user->entry, &edit->now); setting_walk_on(&walk);) {
+        if (is_switch(walk.name) || walk.counts[1]) continue;
+        history_find(user->history, walk.name, times_ms);
+        unsigned first = FACT_KINDS;
+        for (unsigned fact = FACT_GIVEN; fact < FACT_KINDS; fact++)
+            if (times_ms[fact] > edit->since_ms && (first == FACT_KINDS || times_ms[fact] < times_ms[first]))
+                first = fact;
+        if (first != FACT_KINDS && first != FACT_GIVEN && first != FACT_PROPOSED + edit->node &&
+            times_ms[first] > at_ms && times_ms[first] != user->repetitions_ms[first])
+            return true;
+    }
+    return false;
+}
+
 /* E5, for a password that this edit has revoked. Whoever has changed the user since has not seen it, and may
  * rely on that. */
 static bool is_put_back(const struct user_edit *user, struct slice password)
@@ -196,9 +215,12 @@ static bool is_put_back(const struct user_edit *user, struct slice password)
     if (times_ms[FACT_ENDED] != read_ms ||
         history_newest_ms(user->history, FACT_ENDED, FACT_PROPOSED) > read_ms)
         return false;
+    /* It has been put back before, so someone else has revoked it again (E2). */
+    if (times_ms[FACT_PROPOSED + user->edit->node] == read_ms) return false;
+    uint64_t given_ms = 0;
     for (unsigned fact = FACT_GIVEN; fact < FACT_KINDS; fact++)
-        if (times_ms[fact] > user->repeated_ms) return true;
-    return false;
+        if (times_ms[fact] > given_ms) given_ms = times_ms[fact];
+    return given_ms > user->repeated_ms && !is_rotated_after(user, given_ms);
 }
 
 bool edit_is_repetition(const struct edit *edit, const struct setting *history)

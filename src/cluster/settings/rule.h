@@ -16,7 +16,8 @@
  *  E2 Deciding again with the same knowledge changes nothing.
  *  E3 Of two edits that are not final, only the later one writes its value again.
  *  E4 A password that the edit has not added never becomes valid by it.
- *  E5 If it turns out to repeat a change that its node had missed, it puts back what was newer than that.
+ *  E5 If it turns out to repeat a change that its node had missed, it puts back what was newer than that,
+ *     unless another edit has replaced that too.
  *  E6 Of two edits that give a user different passwords, the later one holds, in whichever order they are
  *     decided. Of two in the same millisecond, all nodes choose the same.
  *  E7 The same edit of a user on several nodes counts once, with the time of its first reading. Any of them

@@ -370,6 +370,46 @@ static void of_two_edits_in_one_millisecond_one_holds(void **state)
     buffer_free(&was);
 }
 
+/* Commands have set b and then c. A node that had heard only of c has read b, and revoked c. `other_ms` is
+ * when another node, which had heard of both, has read d; or 0. */
+static void check_outdated_edit(uint64_t other_ms, const char *expected)
+{
+    struct buffer files[3] = {encode("on >a"), encode("on >b"), encode("on >d")};
+    struct cluster_user user = {encode("on >a"), {0}};
+    struct edit edits[2];
+    for (unsigned i = 0; i < 2; i++)
+        edits[i] = (struct edit){.was = view(&files[0]),
+                                 .now = view(&files[1 + i]),
+                                 .was_text = buffer_contents(&files[0]),
+                                 .now_text = buffer_contents(&files[1 + i]),
+                                 .since_ms = SINCE_MS,
+                                 .read_ms = i ? other_ms : READ_MS,
+                                 .node = NODE + i};
+    command(&user, "on >b", SINCE_MS + 100);
+    command(&user, "on >c", SINCE_MS + 200);
+    if (other_ms)
+        decide(&user, &edits[1]);
+    else
+        command(&user, "on", SINCE_MS + 200); /* the entry as the first node has left it */
+    struct buffer replaced = encode(">c");
+    const struct setting c = view(&replaced);
+    for (struct credential_walk walk = setting_walk(&c, &edits[0].now); setting_walk_on(&walk);)
+        history_note(&user.history, walk.counts[0] ? FACT_ENDED : FACT_PROPOSED + NODE, walk.name, READ_MS);
+    decide(&user, &edits[0]);
+    assert_is(&user, expected, other_ms);
+    buffer_free(&replaced);
+    buffer_free(&user.entry);
+    buffer_free(&user.history);
+    for (size_t k = 0; k < ARRAY_LEN(files); k++) buffer_free(&files[k]);
+}
+
+static void an_outdated_edit_puts_back_only_what_no_other_edit_has_replaced(void **state)
+{
+    check_outdated_edit(0, "on >c");
+    for (uint64_t other_ms = READ_MS - 1; other_ms <= READ_MS + 1; other_ms++)
+        check_outdated_edit(other_ms, "on >d");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -382,6 +422,7 @@ int main(void)
         cmocka_unit_test(an_edit_that_had_already_ended_is_taken_back),
         cmocka_unit_test(a_repeated_edit_does_not_undo_its_rollback),
         cmocka_unit_test(of_two_edits_in_one_millisecond_one_holds),
+        cmocka_unit_test(an_outdated_edit_puts_back_only_what_no_other_edit_has_replaced),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
