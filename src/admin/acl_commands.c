@@ -198,12 +198,11 @@ struct order {
     struct slice argv[];
 };
 
-static void share(struct shard *shard, const struct order *order, const struct acl *before,
-                  struct scatter_part *part)
+static void share(struct shard *shard, const struct order *order, const struct acl *before)
 {
     const int end = slice_is_word(order->argv[1], "SETUSER") ? 3 : order->argc;
     for (int i = 2; i < end; i++) settings_note_user(shard, before, order->argv[i]);
-    if (settings_commit(shard)) settings_await_write(shard, part);
+    settings_commit(shard);
 }
 
 static void users_change(struct shard *shard, void *argument, struct scatter_part *part)
@@ -215,7 +214,7 @@ static void users_change(struct shard *shard, void *argument, struct scatter_par
     }
     struct acl *before = acl_retain(shard_node(shard)->acl);
     part->numbers[PART_DONE] = order->run(shard, order, part);
-    if (part->numbers[PART_DONE]) share(shard, order, before, part);
+    if (part->numbers[PART_DONE]) share(shard, order, before);
     acl_release(before);
 }
 
@@ -243,6 +242,7 @@ static bool is_done(struct command_context *ctx, const struct scatter_part *part
 {
     const struct reply *error = &parts[0].bytes;
     users_settle(ctx->shard, ctx->session);
+    settings_hold_reply(ctx->shard, ctx->session);
     if (parts[0].numbers[PART_DONE]) return true;
     if (error->failed || !reply_len(error))
         command_out_of_memory(ctx);
@@ -400,7 +400,7 @@ static void finish_load(struct shard *shard, struct disk_job *job, struct scatte
     tell(part, &use->why);
     free(use->text);
     config_free(&use->config);
-    if (part->numbers[PART_DONE] && settings_commit(shard)) settings_await_write(shard, part);
+    if (part->numbers[PART_DONE]) settings_commit(shard);
 }
 
 void cmd_acl_load(struct command_context *ctx)
@@ -453,8 +453,7 @@ static void finish_save(struct shard *shard, struct disk_job *job, struct scatte
         settings_note_saved_users(shard, use->users, use->text_sum);
     acl_release(use->users);
     config_free(&use->config);
-    if (!job->result && (settings_commit_files(shard) || settings_commit(shard)))
-        settings_await_write(shard, part);
+    if (!job->result) settings_commit(shard);
 }
 
 void cmd_acl_save(struct command_context *ctx)

@@ -95,7 +95,6 @@ static void follow(struct shard *shard, void *argument, struct scatter_part *par
     config_copy(&old, shard_config(shard));
     shard_update_config(shard, &change->update);
     const struct config *config = shard_config(shard);
-    bool awaits_write = false;
     if (shard_index(shard) == 0) {
         char error[TLS_ERROR_MAX];
         part->numbers[PART_TLS_FAILED] = change->sets_tls && !secure_configure(shard, error, sizeof error);
@@ -110,7 +109,7 @@ static void follow(struct shard *shard, void *argument, struct scatter_part *par
             peers_set_factor(shard, config->cluster_replication_factor);
         if (config_update_sets(&change->update, &old, SLICE("cluster-home-keys")))
             home_settings_request(shard, config_text_slice(&config->cluster_home_keys));
-        awaits_write = settings_commit(shard) && change->is_from_client;
+        if (change->is_from_client) settings_commit(shard);
         if (shard_node(shard)->host.configured)
             shard_node(shard)->host.configured(shard_node(shard)->host.context, config);
     } else {
@@ -124,9 +123,7 @@ static void follow(struct shard *shard, void *argument, struct scatter_part *par
     if (old.maxmemory_clients != config->maxmemory_clients) client_eviction_begin(shard);
     config_free(&old);
     shard_configure(shard);
-    if (awaits_write)
-        settings_await_write(shard, part);
-    else if (change->stores_marker && shard_index(shard) == 0) /* never on a cluster member */
+    if (change->stores_marker && shard_index(shard) == 0)
         promotion_store_marker(shard, part, &change->marker);
 }
 
@@ -315,6 +312,7 @@ void cmd_config_set(struct command_context *ctx)
     }
     if (parts[0].numbers[PART_SNAPSHOT])
         persist_await_snapshot(ctx->session, (uint32_t)parts[0].numbers[PART_SNAPSHOT], true);
+    settings_hold_reply(shard, ctx->session);
     users_refresh(shard);         /* requirepass */
     client_eviction_go_on(shard); /* all have weighed theirs by now */
     if (parts[0].numbers[PART_TLS_FAILED])

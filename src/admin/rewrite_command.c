@@ -149,7 +149,7 @@ static void finish(struct shard *shard, struct disk_job *job, struct scatter_par
     note_written(shard, OWNER_OF(job, struct rewrite, job));
     if (job->result) snprintf(line, sizeof line, "CONFIG REWRITE failed: %s", strerror(-job->result));
     if (host->log) host->log(host->context, CONFIG_LOG_NOTICE, line);
-    if (settings_commit_files(shard)) settings_await_write(shard, part);
+    settings_commit(shard);
 }
 
 static void begin(struct shard *shard, void *argument, struct scatter_part *part)
@@ -169,6 +169,7 @@ void cmd_config_rewrite(struct command_context *ctx)
 {
     uint16_t count;
     const struct rewrite *own = scatter_parts(ctx, &count) ? scatter_question(ctx) : NULL;
+    if (own) settings_hold_reply(ctx->shard, ctx->session);
     if (!ctx->config->file.len)
         reply_error(ctx->reply, "ERR The server is running without a config file");
     else if (!own)

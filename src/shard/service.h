@@ -95,7 +95,7 @@ struct service {
     /* ctx is PUBLISH or SPUBLISH. True: the service has replied, and delivers the message later. */
     bool (*defer_message)(struct command_context *ctx, enum topic_kind kind);
     void (*published)(struct command_context *ctx, enum topic_kind kind); /* ... if none has done that */
-    /* In SHARD_HOLDS_REPLIES, or if the session awaits a snapshot or other nodes. See
+    /* In SHARD_HOLDS_REPLIES, or if the session awaits a snapshot, settings or other nodes. See
      * service_retry_replies(). */
     enum service_reply (*check_reply)(struct shard *shard, struct session *session);
     uint64_t (*newest_epoch)(const struct shard *shard); /* in SHARD_HOLDS_REPLIES: no change is newer */

@@ -1,7 +1,7 @@
 /* What clients' commands do to the entries. See settings.h. */
 #include "cluster/settings/internal.h"
 
-#include "shard/disk_wait.h"
+#include "base/mutant.h"
 
 static int64_t now_ms_of(const struct shard *shard)
 {
@@ -33,29 +33,13 @@ void settings_copy_configured(const struct shard *shard, struct config *to)
         config_copy(to, shard_config(shard));
 }
 
-bool settings_commit(struct shard *shard)
+void settings_commit(struct shard *shard)
 {
+    struct settings *settings = settings_of(shard);
     CHECK(shard_index(shard) == 0);
-    if (!settings_of(shard)) return false;
-    settings_of(shard)->may_create_file |= settings_are_shared(shard);
-    return settings_store(shard, settings_of(shard), SETTINGS_BEFORE_REPLY);
-}
-
-bool settings_commit_files(struct shard *shard)
-{
-    CHECK(shard_index(shard) == 0);
-    return settings_of(shard) && settings_store(shard, settings_of(shard), SETTINGS_AT_ONCE);
-}
-
-static void check_write(struct shard *shard, void *argument, struct scatter_part *part)
-{
-    if (atomic_load(&settings_of(shard)->last.write.is_running)) disk_wait(part, check_write);
-}
-
-void settings_await_write(struct shard *shard, struct scatter_part *part)
-{
-    disk_wait_let_others_answer(shard, part);
-    disk_wait(part, check_write);
+    if (!settings || (!settings->is_shared && !settings_have_news(settings))) return;
+    settings->may_create_file |= settings->is_shared;
+    if (!MUTANT(change_is_stored_later)) atomic_fetch_add(&settings->commits, 1);
 }
 
 /* ---- users ---- */

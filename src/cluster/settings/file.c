@@ -16,7 +16,7 @@
 #define FORMAT        1
 #define FILE_MAX      (1U << 30)
 #define RETRY_US      1000000
-#define PAUSE_PER_USE 10 /* many changes in a row spend at most a tenth of the time on storing */
+#define PAUSE_PER_USE 10 /* unless a reply waits, storing takes at most a tenth of the time */
 
 struct stored_entry {
     struct settings_item item;
@@ -130,6 +130,7 @@ static void end_write(struct shard *shard, struct settings *settings, int error)
     settings->stores_after_us = now_us + (error || pause_us > RETRY_US ? RETRY_US : pause_us);
     buffer_free(&last->file);
     last->is_open = false;
+    atomic_store(&settings->ended_commits, last->commits);
 }
 
 static void begin_write(struct shard *shard, struct settings *settings, bool blocks)
@@ -138,6 +139,7 @@ static void begin_write(struct shard *shard, struct settings *settings, bool blo
     next->began_us = io_monotonic_us(shard_io(shard));
     next->write.job.run = write_file;
     next->is_open = true;
+    next->commits = atomic_load(&settings->commits);
     memcpy(next->path, settings->path, sizeof next->path);
     encode_file(settings, &next->file);
     settings->is_unstored = false;
@@ -147,13 +149,7 @@ static void begin_write(struct shard *shard, struct settings *settings, bool blo
         state_write_hand_over(shard_node(shard)->cluster, &next->write);
 }
 
-static bool may_block(struct shard *shard, enum settings_urgency urgency)
-{
-    return !peers_state(shard)->has_served ||
-           (urgency != SETTINGS_IN_BACKGROUND && atomic_load(&shard_node(shard)->stop));
-}
-
-bool settings_store(struct shard *shard, struct settings *settings, enum settings_urgency urgency)
+void settings_store(struct shard *shard, struct settings *settings, enum settings_urgency urgency)
 {
     const struct settings_write *last = &settings->last;
     if (last->is_open && !atomic_load(&last->write.is_running)) end_write(shard, settings, last->write.error);
@@ -162,12 +158,16 @@ bool settings_store(struct shard *shard, struct settings *settings, enum setting
     settings->is_unstored |= settings->stored_id != settings->entries.last_id;
     settings->stored_id = settings->entries.last_id;
     publish_pending(settings);
-    if (!needs_storing(settings) || last->is_open) return false;
-    if (urgency != SETTINGS_AT_ONCE && io_monotonic_us(shard_io(shard)) < settings->stores_after_us)
-        return false;
-    begin_write(shard, settings, may_block(shard, urgency));
+    if (last->is_open) return;
+    if (!needs_storing(settings)) {
+        atomic_store(&settings->ended_commits, atomic_load(&settings->commits));
+        return;
+    }
+    const bool stops = urgency == SETTINGS_BEFORE_STOP;
+    const bool is_due = io_monotonic_us(shard_io(shard)) >= settings->stores_after_us;
+    if (!stops && !is_due && !settings_are_awaited(settings)) return;
+    begin_write(shard, settings, stops || !peers_state(shard)->has_served);
     publish_pending(settings);
-    return last->is_open;
 }
 
 /* ---- loading ---- */

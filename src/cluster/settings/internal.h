@@ -105,11 +105,13 @@ struct settings {
     bool is_unstored, has_failed;
     bool may_create_file; /* it exists, the node has served, or a client has changed something */
     int64_t stores_after_us;
+    _Atomic uint32_t commits, ended_commits; /* calls of settings_commit(); those whose write has ended */
     struct settings_write {
         struct state_write write;
         char path[LOG_PATH_MAX];
         struct buffer file;
         int64_t began_us;
+        uint32_t commits;
         bool is_open; /* shard 0 has yet to see its end */
     } last;
     _Atomic bool is_pending; /* for settings_are_pending() */
@@ -277,14 +279,20 @@ const char *settings_load(struct settings *settings, struct io *io); /* NULL, or
 /* For the first start after 0.3.0, which kept digests in place of readings. False: no memory. */
 bool settings_recall_old_directives(struct settings *settings, const struct config *config);
 bool settings_recall_old_users(struct settings *settings, const struct config *config);
-enum settings_urgency {
-    SETTINGS_IN_BACKGROUND,
-    SETTINGS_BEFORE_REPLY, /* unless that was done just now */
-    SETTINGS_AT_ONCE,
-};
-/* If there is a need. Beside a write in the background, it is left to a later call. True: a write has begun,
- * and is still running. */
-bool settings_store(struct shard *shard, struct settings *settings, enum settings_urgency urgency);
+/* Since the last call of settings_store(). */
+static inline bool settings_have_news(const struct settings *settings)
+{
+    return settings->stored_id != settings->entries.last_id ||
+           atomic_load_explicit(&settings->files.has_news, memory_order_relaxed);
+}
+/* Do replies wait for a write? Any shard. */
+static inline bool settings_are_awaited(const struct settings *settings)
+{
+    return atomic_load(&settings->commits) != atomic_load(&settings->ended_commits);
+}
+enum settings_urgency { SETTINGS_IN_BACKGROUND, SETTINGS_BEFORE_STOP };
+/* If there is a need. Beside a write in the background, it is left to a later call. */
+void settings_store(struct shard *shard, struct settings *settings, enum settings_urgency urgency);
 
 /* ---- drift.c ---- */
 

@@ -74,7 +74,35 @@ static void send_all(struct shard *shard, struct settings *settings)
     }
 }
 
-/* ---- the service. Other shards than the first only delay commands during the start ---- */
+/* ---- the service. Other shards than the first only delay commands during the start, and replies ---- */
+
+struct settings_shard {
+    bool is_gate_closed, holds_replies;
+};
+
+static struct settings_shard *own_state(const struct shard *shard)
+{
+    return service_state(shard, &settings_service);
+}
+
+void settings_hold_reply(struct shard *shard, struct session *session)
+{
+    const struct settings *settings = settings_of(shard);
+    if (!settings || !settings_are_awaited(settings)) return;
+    session->awaited_settings = atomic_load(&settings->commits);
+    service_set_active(shard, &settings_service, true);
+}
+
+static enum service_reply check_reply(struct shard *shard, struct session *session)
+{
+    if (LIKELY(!session->awaited_settings)) return SERVICE_REPLY_GOES;
+    if (atomic_load(&settings_of(shard)->ended_commits) < session->awaited_settings) {
+        own_state(shard)->holds_replies = true;
+        return SERVICE_REPLY_WAITS;
+    }
+    session->awaited_settings = 0;
+    return SERVICE_REPLY_GOES;
+}
 
 bool settings_are_ready(const struct shard *shard)
 {
@@ -86,14 +114,14 @@ static void start(struct shard *shard)
 {
     const struct settings *settings = settings_of(shard);
     const bool delays = !settings_are_ready(shard);
-    *(bool *)service_state(shard, &settings_service) = delays;
+    own_state(shard)->is_gate_closed = delays;
     service_set_active(shard, &settings_service, delays || (settings && shard_index(shard) == 0));
     service_set_gate(shard, &settings_service, delays);
 }
 
 static bool is_gate_closed(const struct shard *shard)
 {
-    return *(const bool *)service_state(shard, &settings_service);
+    return own_state(shard)->is_gate_closed;
 }
 
 static bool may_evict(const struct shard *shard, const struct partition *partition)
@@ -103,12 +131,12 @@ static bool may_evict(const struct shard *shard, const struct partition *partiti
 
 static void open_gate_if_due(struct shard *shard, const struct settings *settings)
 {
-    bool *is_closed = service_state(shard, &settings_service);
-    if (LIKELY(!*is_closed) || !atomic_load(&settings->is_ready)) return;
-    *is_closed = false;
+    if (LIKELY(!is_gate_closed(shard)) || !atomic_load(&settings->is_ready)) return;
+    own_state(shard)->is_gate_closed = false;
     users_refresh(shard); /* first: it closes the clients whose logins have been revoked */
     service_set_gate(shard, &settings_service, false);
-    if (shard_index(shard) != 0) service_set_active(shard, &settings_service, false);
+    if (shard_index(shard) != 0 && !own_state(shard)->holds_replies)
+        service_set_active(shard, &settings_service, false);
 }
 
 static void configure(struct shard *shard)
@@ -135,6 +163,10 @@ static void before_commands(struct shard *shard)
 static void before_replies(struct shard *shard)
 {
     struct settings *settings = settings_of(shard);
+    if (UNLIKELY(own_state(shard)->holds_replies)) {
+        own_state(shard)->holds_replies = false;
+        service_retry_replies(shard, false);
+    }
     if (shard_index(shard) != 0) return;
     if (UNLIKELY(settings->changes || settings->has_new_directives))
         settings_apply_directives(shard, settings);
@@ -160,20 +192,21 @@ static void end(struct shard *shard)
     if (shard_index(shard) != 0) return;
     const bool begins_to_store = !settings->may_create_file && peers_state(shard)->has_served;
     settings->may_create_file |= begins_to_store;
-    if (UNLIKELY(stops || begins_to_store || settings->last.is_open ||
-                 settings->stored_id != settings->entries.last_id ||
-                 atomic_load_explicit(&settings->files.has_news, memory_order_relaxed)))
+    if (UNLIKELY(stops || begins_to_store || settings->last.is_open || settings_have_news(settings) ||
+                 settings_are_awaited(settings)))
         settings_store(shard, settings,
-                       stops && !settings->has_failed ? SETTINGS_AT_ONCE : SETTINGS_IN_BACKGROUND);
+                       stops && !settings->has_failed ? SETTINGS_BEFORE_STOP : SETTINGS_IN_BACKGROUND);
 }
 
 static int64_t due_us(const struct shard *shard)
 {
     const struct settings *settings = settings_of(shard);
     if (is_gate_closed(shard) && atomic_load(&settings->is_ready)) return SERVICE_AT_ONCE;
+    if (own_state(shard)->holds_replies) return shard_monotonic_us(shard) + RETRY_US;
     if (shard_index(shard) != 0) return INT64_MAX;
     const bool has_users = settings->is_shared && settings->users_id != settings->entries.last_id;
-    if (settings->has_unsent || settings->changes || has_users) return shard_monotonic_us(shard) + RETRY_US;
+    if (settings->has_unsent || settings->changes || has_users || settings_are_awaited(settings))
+        return shard_monotonic_us(shard) + RETRY_US;
     const bool polls = !settings->has_heard || settings->has_new_directives;
     return polls ? shard_monotonic_us(shard) + POLL_US : INT64_MAX;
 }
@@ -185,7 +218,7 @@ static bool delays_stop(const struct shard *shard)
 }
 
 const struct service settings_service = {
-    .state_bytes = sizeof(bool), /* its gate is closed */
+    .state_bytes = sizeof(struct settings_shard),
     .start = start,
     .configure = configure,
     .delays_stop = delays_stop,
@@ -195,6 +228,7 @@ const struct service settings_service = {
     .tick = tick,
     .end = end,
     .may_evict = may_evict,
+    .check_reply = check_reply,
     .refuse = settings_refuse,
     .delays = settings_delays,
 };

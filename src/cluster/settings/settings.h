@@ -63,10 +63,10 @@ void settings_load_users(struct shard *shard, struct acl *loaded, struct acl *as
 void settings_note_rewrite(struct shard *shard, const struct config *written, struct acl *users);
 void settings_note_saved_users(struct shard *shard, struct acl *users, uint64_t text_sum);
 
-/* These two store what has been noted. True: a write has begun, which the reply has to await. */
-bool settings_commit(struct shard *shard);       /* after a change, unless that was done just now */
-bool settings_commit_files(struct shard *shard); /* after CONFIG REWRITE and ACL SAVE */
-void settings_await_write(struct shard *shard, struct scatter_part *part); /* see shard/disk_wait.h */
+/* What has been noted is to be stored without delay. */
+void settings_commit(struct shard *shard);
+/* Afterwards, on the session's shard: its output waits for that, while its next commands run. */
+void settings_hold_reply(struct shard *shard, struct session *session);
 
 /* ---- for DOCTOR ---- */
 

@@ -1,11 +1,11 @@
 #!/usr/bin/python3
 """A node goes on while its disk hangs (src/cluster/state_write.h, src/io/spill.h, src/shard/disk_wait.h)."""
+import hashlib
 import os
 import pathlib
 import select
 import signal
 import sys
-import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import QUICK, Cluster, start_member  # noqa: E402
@@ -218,20 +218,27 @@ def start_on_disk(t, disk, node, *args, **how):
 
 
 @suite.test
-def a_change_of_shared_settings_is_answered_when_it_is_stored(t):
-    for shards, words, stored in ((1, ('ACL', 'SETUSER', 'latecomer'), b'latecomer'),
-                                  (2, ('CONFIG', 'SET', 'timeout', 987654), b'987654')):
-        disk = Disk('preload')
-        server = start_on_disk(t, disk, 1, '--cluster-shared-settings', 'yes', shards=shards, spread=True)
-        clients = [server.conn() for _ in range(4)]
-        wait_for(lambda c=clients[0]: c('DEBUG', 'SETTINGS-PENDING'), 0)
-        time.sleep(1)   # a change that follows a write sooner than this may be stored after its reply
-        with disk.stalled():
-            c = begin_waiting(server, words)
-            for other in clients:
-                wait_for(lambda o=other: repr([o('ACL', 'USERS'), o('CONFIG', 'GET', 'timeout')]),
-                         lambda shown: stored.decode() in shown)
-        equal((c.read(), disk.holds(stored, synced=True)), (OK, True))
+def changes_of_shared_settings_are_answered_when_they_are_stored(t):
+    def is_shown(other, text):
+        return text in repr([other('ACL', 'LIST'), other('CONFIG', 'GET', 'timeout')])
+    digest = hashlib.sha256(b'sesame').hexdigest()
+    changes = ((('ACL', 'SETUSER', 'latecomer'), 'latecomer'), (('CONFIG', 'SET', 'timeout', 987654), '987654'),
+               (('ACL', 'LOAD'), 'loaded'), (('CONFIG', 'SET', 'requirepass', 'sesame'), digest))
+    for shards in 1, 2:
+        disk, users = Disk('preload'), pathlib.Path(t.server.dir, 'users.acl')
+        users.write_text('')
+        server = start_on_disk(t, disk, 1, '--cluster-shared-settings', 'yes', '--aclfile', users, shards=shards,
+                               spread=True)
+        other, clients = server.conn(), [server.conn() for _ in changes]
+        users.write_text('user loaded on\nuser latecomer off\n')
+        with disk.stalled():    # the first change begins a write, which lacks the others
+            for c, (words, text) in zip(clients, changes):
+                c.send([words, ('SET', text, 1)])
+                wait_until(lambda shown=text: is_shown(other, shown), 60, 'the change is in force')
+                wait_for(lambda key=text: other('GET', key), b'1')
+            equal(select.select([c.sock for c in clients], [], [], 0.2)[0], [])
+        for c, (_, text) in reversed(list(zip(clients, changes))):
+            equal((c.read(), disk.holds(text.encode(), synced=True), c.read()), (OK, True, OK))
 
 
 @suite.test
