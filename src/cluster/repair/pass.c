@@ -347,6 +347,8 @@ static void join_tied(struct cluster_thread *t)
                        log->node);
     }
     atomic_store(&t->shared->joinable_exchange, t->exchanges);
+    /* The next report then waits for all these joins, so that it names all of the operation for others. */
+    shared_merge(&t->shared->changed, pass->staged);
     cluster_visit(t, pass->staged);
     pass->running = pass->staged;
     pass->staged = (struct bitmap256){0};

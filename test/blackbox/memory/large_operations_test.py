@@ -102,12 +102,14 @@ def a_table_is_replaced_at_once_on_all_members(t):
                 server.kill()
 
 
-def lose_writer_after_removal(cluster, old, *names):
+def lose_writer_after_removal(cluster, old, *names, relay=None):
     """The peer must have the value under one of the names."""
     reader = cluster.nodes[2].conn(timeout=300)
     true(BY_REPAIR in cluster.nodes[1].log(), 'it did not fit')
     wait_until(lambda: not reader('EXISTS', old), 300, 'the peer has removed the old name', 0.001)
     cluster.lose(1)
+    if relay:
+        cluster.lose(relay)
     wait_until(lambda: reader('EXISTS', *names), 20, 'the peer has a new name')
     true([FIELDS, value(FIELDS - 1)] in [[reader('LLEN', name), reader('LINDEX', name, -1)] for name in names], 'whole')
 
@@ -159,6 +161,39 @@ def a_renamed_value_survives_its_writer_on_a_peer_that_was_cut_off(t):
         cluster.network.delay_between({1: 'a', 2: 'b'}, 0.04)
         cluster.heal()
         lose_writer_after_removal(cluster, 'k0', 'k1')
+
+
+@suite.test
+def a_renamed_value_survives_its_writer_through_a_third_node(t):
+    with Cluster(t, 3, NODE) as cluster:
+        c = cluster.nodes[1].conn(timeout=300)
+        make_list(c, 'k0')
+        equal(c('WAIT', 2, 0), 2)
+        cluster.network.cut(1, 2)
+        cluster.network.close_cut_links()
+        cluster.network.delay_between({1: 'a', 2: 'b', 3: 'a'}, 0.04)
+        c('RENAME', 'k0', 'k1')
+        lose_writer_after_removal(cluster, 'k0', 'k1', relay=3)
+
+
+@suite.test
+def a_value_is_renamed_while_a_new_member_copies_it(t):
+    with Cluster(t, 2, NODE, first=1) as cluster:
+        c = cluster.nodes[1].conn(timeout=300)
+        make_hash(c, 'k0')
+        cluster.network.rates = {(1, 2): 1e6}
+        cluster.add(2, settles=False, awaits_data=False)
+        wait_until(lambda: cluster.network.bytes_to(2) > 200000, 60, 'the copy has begun')
+        c('RENAME', 'k0', 'k1')
+        true(BY_REPAIR in cluster.nodes[1].log(), 'it did not fit')
+        cluster.network.rates = {}
+        cluster.settle()
+        equal(c('WAIT', 1, 0), 1)
+        check_peaks(cluster, 'RENAME')
+        cluster.lose(1)
+        reader = cluster.nodes[2].conn(timeout=300)
+        check_hash(reader, 'k1')
+        equal(reader('EXISTS', 'k0'), 0)
 
 
 @suite.test
