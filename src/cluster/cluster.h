@@ -145,7 +145,6 @@ struct cluster_member {
         version;                    /* of its entry in the member table; `origin` is 0 once it is forgotten */
     _Atomic uint64_t final_version; /* all that peers have of origins that had ended by then is here */
     _Atomic uint64_t acked;         /* this origin's position that is complete there */
-    _Atomic uint64_t ever_acked;    /* ... or was, in an earlier process */
     _Atomic uint64_t synced;        /* its WAL has this origin's positions below this (stream/wal_sync.h) */
     _Atomic uint64_t synced_home_term, synced_home_index; /* ... and the home keys up to this entry */
     _Atomic uint64_t delivered;           /* it has said that it has delivered messages up to this entry */
@@ -270,6 +269,7 @@ struct cluster {
     _Atomic uint32_t drop_round;        /* rises when batches that wait have to be dropped */
     _Atomic uint64_t first_exchange;    /* receivers with a lower number are cancelled */
     _Atomic uint64_t joinable_exchange; /* tied exchanges up to this number may join (repair/pass.c) */
+    _Atomic uint64_t spread_position;   /* of this origin: all members have had it at some time */
     struct cluster_position positions[ORIGINS_MAX];
     struct causal_shared causal;
     struct spread_shared spread;

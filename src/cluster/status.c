@@ -145,21 +145,23 @@ static void publish_lag(struct cluster_thread *t, unsigned node)
 static void status_publish_lag(struct cluster_thread *t)
 {
     struct cluster *cluster = t->shared;
+    uint64_t everywhere = t->own->complete;
     bool is_news = false;
     for (unsigned node = 1; node < ORIGIN_NODES; node++) {
         struct cluster_member *member = &cluster->nodes[node];
         if (!t->origins[node] || node == cluster->node) continue;
         publish_lag(t, node);
+        if (t->own->acked[node] < everywhere) everywhere = t->own->acked[node];
         const bool is_linked = t->status->linked & node_id_bit(node);
         if (atomic_load(&member->acked) == t->own->acked[node] &&
             atomic_load(&member->is_linked) == is_linked)
             continue;
         is_news = true;
         atomic_store(&member->is_linked, is_linked);
-        if (t->own->acked[node] > atomic_load(&member->ever_acked))
-            atomic_store(&member->ever_acked, t->own->acked[node]);
         atomic_store(&member->acked, t->own->acked[node]); /* before it looks who waits */
     }
+    if (everywhere > atomic_load_explicit(&cluster->spread_position, memory_order_relaxed))
+        atomic_store_explicit(&cluster->spread_position, everywhere, memory_order_relaxed);
     atomic_store_explicit(&cluster->backlog_bytes, t->log_bytes, memory_order_relaxed);
     uint64_t waiters =
         is_news && atomic_load(&cluster->ack_waiters) ? atomic_exchange(&cluster->ack_waiters, 0) : 0;

@@ -8,9 +8,10 @@
  * Most exchanges join as soon as they have all. Some stay *staged* until every partition that lacks something
  * of the report is, and then join together: all on a causal node (causal/causal.h), and elsewhere those with
  * a *tie*. That is the source's position of the last large operation (stream/shard/bulk.c) that has changed
- * this partition and others, if the receiver has not acknowledged it. It may have moved a value, which would
- * be lost with the source if only its removal were joined. A report of that position names all its
- * partitions. So if a tie is newer than the report, the exchanges are refreshed for a later one. */
+ * this partition and others, until the receiver, or all members, have acknowledged it. It may have moved a
+ * value, which would be lost with the source if only its removal were joined: even an empty node passes that
+ * on. A report of that position names all its partitions. So if a tie is newer than the report, the exchanges
+ * are refreshed for a later one. */
 #include "cluster/internal.h"
 
 #include <inttypes.h>

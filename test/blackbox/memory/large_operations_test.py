@@ -197,6 +197,29 @@ def a_value_is_renamed_while_a_new_member_copies_it(t):
 
 
 @suite.test
+def a_new_member_passes_on_no_half_of_a_rename(t):
+    """It gets the removal from the writer at once, but the value only slowly."""
+    with Cluster(t, 3, NODE, first=2) as cluster:
+        c = cluster.nodes[1].conn(timeout=300)
+        make_list(c, 'k0')
+        cluster.network.cut(1, 2)
+        cluster.network.cut(2, 3)
+        cluster.network.close_cut_links()
+        cluster.network.rates = {(1, 3): 1e6}
+        c('RENAME', 'k0', 'k1')
+        true(BY_REPAIR in cluster.nodes[1].log(), 'it did not fit')
+        cluster.add(3, settles=False, awaits_data=False)
+        wait_until(lambda: cluster.network.bytes_to(3) > 2000000, 60, 'it has copied for a while')
+        cluster.lose(1)
+        cluster.network.rates = {}
+        cluster.heal(settles=False)
+        wait_until(lambda: cluster.nodes[2].conn().call('CLUSTER', 'FORGET', 1)[0] == '+', 60, 'it is forgotten')
+        cluster.settle()
+        cluster.wait_stable()
+        equal([cluster.call(node, 'LLEN', 'k0') for node in (2, 3)], [FIELDS] * 2)
+
+
+@suite.test
 def large_scripts_without_a_pause_reach_the_peer(t):
     script = CHURN[1] + " redis.call('INCR', 'rounds')"
     with Cluster(t, 2, NODE) as cluster:

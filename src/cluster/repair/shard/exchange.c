@@ -20,8 +20,9 @@ static uint64_t find_tie(const struct cluster *cluster, const struct parcel *par
 {
     const struct cluster_partition *part = &cluster->partitions[parcel->partition];
     if (parcel->kind == PARCEL_STAGED) return part->receiver->tie;
-    const uint64_t acked = atomic_load(&cluster->nodes[parcel->route->node].ever_acked);
-    return parcel->kind == PARCEL_REPLY && part->tie > acked ? part->tie : 0;
+    const bool is_lacking = part->tie > atomic_load(&cluster->spread_position) &&
+                            part->tie > atomic_load(&cluster->nodes[parcel->route->node].acked);
+    return parcel->kind == PARCEL_REPLY && is_lacking ? part->tie : 0;
 }
 
 bool exchange_answer(struct peers_shard *own, const struct parcel *to, enum parcel_kind kind,

@@ -127,12 +127,8 @@ static bool is_copy(const struct peers_shard *own, unsigned partition)
     return !own->has_served || !bitmap_has(&own->map->served, partition);
 }
 
-/* A node that copies into an empty partition has nothing to lose. */
-static void note_tie(const struct peers_shard *own, struct cluster_partition *part, uint64_t tie)
+static void note_tie(struct cluster_exchange *exchange, uint64_t tie)
 {
-    struct cluster_exchange *exchange = part->receiver;
-    if (is_copy(own, exchange->first->partition) && !partition_count_hint(crdt_partition(part->crdt), false))
-        return;
     exchange->tie = tie;
     if (exchange->first->kind != PARCEL_START) return;
     exchange->stays_open = true;
@@ -146,7 +142,7 @@ void peers_receiver_feed(struct peers_shard *own, struct cluster_partition *part
                                            parcel->last_alias};
     struct slice message;
     exchange_note_progress(exchange);
-    if (parcel->tie) note_tie(own, part, parcel->tie);
+    if (parcel->tie) note_tie(exchange, parcel->tie);
     for (struct slice rest = {parcel->bytes, parcel->len}; rest.len && exchange->status < REPAIR_DONE;) {
         exchange->status =
             repair_take_message(&rest, &message)
