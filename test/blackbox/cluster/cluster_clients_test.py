@@ -142,7 +142,9 @@ def a_redirection_ends_with_its_link(t):
         cluster.network.heal()
         equal(bystander('PING'), [b'pong', b''])
         reader('GET', 'k')
-        wait_until(lambda: cluster.peer(2, 1)['link'] == 'up', 60, 'they are linked again')
+        # A link is up before node 2 learns that the old one cannot be resumed.
+        wait_until(lambda: cluster.nodes[2].conn().call('CLIENT', 'TRACKING', 'ON', 'REDIRECT', bystander.id)[0] == '+',
+                   60, 'a new redirection works')
         cluster.call(2, 'SET', 'k', 1)
         equal(resp.plain(reader.conn.read()), [b'tracking-redir-broken', target.id])
 
