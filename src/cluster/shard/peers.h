@@ -65,6 +65,8 @@ struct peers_shard {
     unsigned extra_cells; /* that small changes may still merge in a long slice, on top of that */
     int64_t until_us;
     enum peers_progress progress;
+    uint64_t unframed_bytes, unframed_position; /* of the operations that have ended in that epoch */
+    bool stalls_writes;                         /* SHARD_STALLS_WRITES */
     /* stream/shard/bulk.c */
     int64_t stop_us; /* monotonic: when it first saw the node stop; or 0 */
     bool may_stop;

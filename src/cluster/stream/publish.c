@@ -252,7 +252,9 @@ static void step(struct cluster_thread *t)
     struct cluster *cluster = t->shared;
     atomic_store(&cluster->is_eager,
                  owes_ack(t, true) || atomic_load(&cluster->position_waiters) || t->crowded_us);
-    publish_changes(t, t->stop_us || atomic_load(&cluster->ack_waiters));
+    const bool has_full_lane =
+        atomic_load(&cluster->has_full_lane) && atomic_exchange(&cluster->has_full_lane, false);
+    publish_changes(t, t->stop_us || has_full_lane || atomic_load(&cluster->ack_waiters));
     if (!t->is_collecting && is_round_due(t)) begin_round(t);
     if (t->is_collecting && !shared_count(&cluster->collect)) end_round(t);
 }
