@@ -4,6 +4,7 @@
 #include "base/mutant.h"
 #include "cluster/home/shard/service.h"
 #include "persist/shard/persist.h"
+#include "shard/backpressure.h"
 #include "shard/control.h"
 #include "shard/take.h"
 
@@ -14,7 +15,7 @@ static const char *find_back_pressure(const struct shard *shard)
     if (shard_is_paused(shard)) return "the end of CLIENT PAUSE";
     if (persist_is_behind(shard)) return "the disk";
     if (cluster && atomic_load(&cluster->home.is_congested)) return "a majority of the voters";
-    return shard_has_mode(shard, SHARD_STALLS_WRITES) ? "the backlog of writes" : NULL;
+    return backpressure_stops_writes(shard) ? "the backlog of writes" : NULL;
 }
 
 bool loader_lock(struct loader *loader)

@@ -133,7 +133,7 @@ void session_drop_tail(struct session *s, size_t done)
     } else {
         free(s->tail - s->tail_at); /* an idle session holds no buffer */
         s->tail = NULL;
-        s->tail_capacity = s->tail_at = 0;
+        s->tail_capacity = s->tail_at = s->tail_granted = 0;
     }
 }
 

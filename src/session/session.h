@@ -184,6 +184,7 @@ struct session {
     uint8_t resp;
     uint16_t waits_for;    /* a partition */
     uint8_t tracking_mode; /* enum tracking_mode */
+    bool is_input_paused;  /* shard/clients/input_flow.h */
     bool gathers_all;      /* its script waits for all partitions, and stays with that */
     /* Monotonic: since when it has needed several partitions and has not got them all; or 0. */
     int64_t gathers_since_us;
@@ -199,6 +200,7 @@ struct session {
     char *tail;
     size_t tail_len, tail_capacity;
     size_t tail_at; /* bytes of the allocation before it, which have run */
+    size_t tail_granted; /* the capacity for which room was made (shard/clients/input_flow.h) */
     struct resp_parser parser;
     /* output */
     struct reply out;

@@ -32,7 +32,7 @@ void dispatch_partitions(const struct shard *shard, const struct session *sessio
                          struct bitmap256 *out);
 /* Runs shard_context() with statistics and MONITOR, like a client's command. Its partitions are locked. */
 void dispatch_replay(struct shard *shard, const struct session *session);
-/* True: writes have to wait now (CLIENT PAUSE, SHARD_STALLS_WRITES), and the session is put to wait. */
+/* True: writes have to wait now (CLIENT PAUSE, backpressure.h), and the session is put to wait. */
 bool dispatch_delay_write(struct shard *shard, struct session *session);
 struct session *dispatch_current_session(const struct shard *shard); /* NULL between commands */
 /* Are all keys of this command in ctx->served? `ctx` need not be ready to run. */

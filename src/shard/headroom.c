@@ -10,7 +10,8 @@
 #include "store/mutate/carry.h"
 #include "types/limits.h"
 
-#define LINK_BYTES       (8U << 20)  /* that links and earlier frames may have left in the heap */
+#define LINK_BYTES       (8U << 20) /* the largest margin, */
+#define LINK_PART        8          /* ... and its largest part of a claim */
 #define LOCKED_KEYS_PART 8           /* eviction may be kept from one key in so many */
 #define UNCHECKED_BYTES  (64U << 10) /* by which a command may pass maxmemory, as any write may */
 
@@ -21,6 +22,13 @@ static unsigned count_buffers(const struct shard *shard)
 {
     const unsigned sinks = (unsigned)__builtin_popcount(shard->open_sinks);
     return shard->node->cluster ? sinks + 1 + shard->config.appendonly : sinks;
+}
+
+/* A member's links and earlier frames keep a part of the headroom, so it evicts a little more. */
+static struct memory_claim claim_with_margin(const struct shard *shard, uint64_t needed)
+{
+    const uint64_t margin = needed / LINK_PART < LINK_BYTES ? needed / LINK_PART : LINK_BYTES;
+    return claim_for(shard->node->cluster ? needed + margin : needed);
 }
 
 static uint64_t transaction_bytes(const struct shard *shard, const struct session *session)
@@ -107,7 +115,8 @@ static struct preparation *begin_preparation(const struct command_context *ctx)
         carry_end(&carry);
         return NULL;
     }
-    *own = (struct preparation){.base.end = end_preparation, .claim = claim_for(needed), .carry = carry};
+    *own = (struct preparation){
+        .base.end = end_preparation, .claim = claim_with_margin(ctx->shard, needed), .carry = carry};
     ctx->session->job = &own->base;
     if (!needed) return own;
     clients_weigh(ctx->shard, ctx->session); /* its request may be as large as the value */
@@ -179,9 +188,8 @@ bool command_may_grow(const struct command_context *ctx, uint64_t bytes, uint64_
 void headroom_expect_frames(struct shard *shard, struct memory_claim *claim, uint64_t bytes)
 {
     claim_drop(shard, claim);
-    const uint64_t margin = bytes / 4 < LINK_BYTES ? bytes / 4 : LINK_BYTES;
     /* The value counts in place of the sink for peers, and a document is an eighth larger than its text. */
-    *claim = claim_for(count_buffers(shard) * bytes + bytes / 8 + margin);
+    *claim = claim_with_margin(shard, count_buffers(shard) * bytes + bytes / 8);
 }
 
 bool headroom_prepare_frames(struct shard *shard, struct memory_claim *claim)

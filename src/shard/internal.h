@@ -5,6 +5,7 @@
 #include "base/crc.h"
 #include "base/heap.h"
 #include "base/mutant.h"
+#include "shard/claim.h"
 #include "shard/clients/gather.h"
 #include "shard/control.h"
 #include "shard/execute.h"
@@ -166,8 +167,6 @@ struct shard {
     } defrag;
     uint64_t spent_at;           /* what memory.c found nothing to evict at */
     uint64_t arrivals;           /* times that a service has changed data without a command */
-    bool merges_wait;            /* `memory_is_behind` at the end of the last turn */
-    bool memory_is_behind;       /* writes wait in `stalled_writers` until eviction has caught up */
     bool memory_is_full;         /* as of the last command, while there is a limit */
     bool evicts_more;            /* did not finish the backlog in this turn */
     struct bitmap256 cuts;       /* partitions that it holds until what was cut there has gone */
@@ -192,7 +191,7 @@ struct shard {
     uint16_t gates;       /* that are closed */
     uint16_t key_gates;   /* ... without those of services with `admits_local_keys` */
     uint16_t modes;       /* enum shard_mode */
-    uint8_t write_stalls; /* services that have turned SHARD_STALLS_WRITES on */
+    uint8_t full_queues;  /* a bit for each enum change_queue that stops clients */
     bool traces;          /* the request that runs is traced (trace.h) */
     struct shard_hooked hooked;
     uint16_t state_offsets[SERVICES_MAX]; /* from the end of this struct */
@@ -202,11 +201,17 @@ struct shard {
     } service_slots[SERVICE_SLOTS];
     const char *misconf;             /* the first write_error; NULL: writes are accepted */
     struct session *gate_waiters;    /* service.delays */
-    struct session *stalled_writers; /* SHARD_STALLS_WRITES, or `memory_is_behind` */
     uint64_t shown;            /* SHARD_HOLDS_REPLIES: the newest epoch of the partitions unlocked so far */
     bool has_noted_read;       /* ... which the running request does not show (shown.h) */
     bool is_making_room;       /* it evicts before the running request */
     struct session *held_back; /* sessions whose replies wait for check_reply, linked by output_next */
+    /* backpressure.c, with `full_queues` */
+    uint8_t overfull_queues; /* those that stop replication too */
+    int64_t full_since_us;   /* monotonic */
+    struct session *queue_waiters;
+    /* clients/input_flow.c */
+    struct memory_claim input_claim; /* for the large requests of these sessions */
+    struct session *input_waiters;
     /* offer_waits.c */
     struct session *offer_waiters;
     bool has_urgent_command;

@@ -24,6 +24,7 @@
 #include "base/mark.h"
 #include "base/mutant.h"
 #include "base/shares.h"
+#include "shard/backpressure.h"
 #include "store/hidden.h"
 #include "store/home.h"
 #include "store/usage.h"
@@ -333,7 +334,7 @@ enum memory_room memory_make_room(struct shard *shard, uint16_t *busy)
     const enum memory_room room = evict(shard, backlog, busy);
     shard->is_making_room = false;
     shard->shown = shown;
-    shard->memory_is_behind |= room == MEMORY_ROOM && falls_behind(shard);
+    if (room == MEMORY_ROOM && falls_behind(shard)) backpressure_raise(shard, QUEUE_EVICTION);
     return room;
 }
 
@@ -355,12 +356,6 @@ static bool reduce_backlog(struct shard *shard)
     return more;
 }
 
-static void pace_writes(struct shard *shard, bool is_behind)
-{
-    if (UNLIKELY(shard->memory_is_behind) && !is_behind) shard_wake_list(shard, &shard->stalled_writers);
-    shard->memory_is_behind = shard->merges_wait = is_behind;
-}
-
 /* For INFO: is memory above its limit at the end of a turn? */
 static void note_over_limit(struct shard *shard, bool is_over)
 {
@@ -376,7 +371,7 @@ void memory_turn(struct shard *shard)
     if (LIKELY(!shard->config.maxmemory_bytes)) {
         note_over_limit(shard, false);
         set_level(shard, 0);
-        pace_writes(shard, false);
+        backpressure_set(shard, QUEUE_EVICTION, QUEUE_HAS_ROOM);
         shard->spent_at = 0;        /* changes are not noted at once now */
         memory_tell_changes(shard); /* others may have a new limit already */
         return;
@@ -388,7 +383,8 @@ void memory_turn(struct shard *shard)
     const bool is_left = atomic_load_explicit(frees, memory_order_relaxed) && find_pending(shard, &busy);
     atomic_store_explicit(frees, shard->env.pending || is_left, memory_order_relaxed);
     shard->evicts_more = reduce_backlog(shard);
-    pace_writes(shard, shard->evicts_more && falls_behind(shard));
+    const bool is_behind = shard->evicts_more && falls_behind(shard);
+    backpressure_set(shard, QUEUE_EVICTION, is_behind ? QUEUE_STOPS_ALL : QUEUE_HAS_ROOM);
     note_over_limit(shard, memory_excess(shard) > 0);
 }
 

@@ -9,6 +9,7 @@
  *
  * Tests: test/blackbox/home/home_fairness_test.py, and the simulator's sim/apps/home/fairness.c. */
 #include "command/exec_conditions.h"
+#include "shard/backpressure.h"
 #include "shard/internal.h"
 #include "shard/reservations.h"
 #include "shard/take.h"
@@ -92,7 +93,7 @@ static bool is_paused(const struct shard *shard)
 
 static bool delays_writes(const struct shard *shard)
 {
-    return is_paused(shard) || (shard->modes & SHARD_STALLS_WRITES && !shard->misconf);
+    return is_paused(shard) || backpressure_stops_writes(shard);
 }
 
 static void survey_request(struct survey *survey, const struct request *request)

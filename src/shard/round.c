@@ -5,6 +5,7 @@
 #include "shard/clients/console.h"
 #include "shard/headroom.h"
 #include "shard/clients/direct_input.h"
+#include "shard/clients/input_flow.h"
 #include "shard/dispatch/detours.h"
 #include "shard/hooks.h"
 #include "shard/meter/trace.h"
@@ -195,6 +196,7 @@ static void settle(struct shard *shard, struct session *session)
     if (session->flags & SESSION_READY && !session->block) return; /* still at the head with more input */
     if (UNLIKELY(session->flags & SESSION_PEER_END)) departure_check(shard, session);
     if (!session_keep_input(session)) clients_close(shard, session);
+    if (UNLIKELY(input_flow_concerns(session))) input_flow_review(shard, session);
     if (UNLIKELY(session->flags & SESSION_CONSOLE)) console_settle(shard, session);
     if (UNLIKELY(session->moving_socket != IO_SOCKET_NONE))
         clients_go_on_moving(shard, session); /* it has waited for partitions */

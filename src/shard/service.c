@@ -107,23 +107,12 @@ void service_review_writes(struct shard *shard)
 
 void shard_set_mode(struct shard *shard, enum shard_mode mode, bool is_on)
 {
-    if (mode == SHARD_STALLS_WRITES) { /* several services set it, each on and off in turn */
-        CHECK(is_on || shard->write_stalls > 0);
-        shard->write_stalls += is_on ? 1 : -1;
-        is_on = shard->write_stalls > 0;
-    }
     shard->modes = (uint16_t)with_bits(shard->modes, mode, is_on);
-    if (mode == SHARD_STALLS_WRITES && !is_on) shard_wake_list(shard, &shard->stalled_writers);
 }
 
 bool shard_has_mode(const struct shard *shard, enum shard_mode mode)
 {
     return shard->modes & mode;
-}
-
-bool shard_has_stalled_writes(const struct shard *shard)
-{
-    return shard->stalled_writers != NULL;
 }
 
 void shard_skip_expiry(struct shard *shard)

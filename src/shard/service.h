@@ -135,18 +135,15 @@ enum shard_mode {
     SHARD_IS_REPLICA = 1 << 2,    /* the role that HELLO reports */
     SHARD_INCOMPLETE = 1 << 3,    /* data is missing: blocked clients are not served */
     SHARD_HOLDS_REPLIES = 1 << 4, /* session->shown is tracked, and replies pass check_reply */
-    SHARD_STALLS_WRITES = 1 << 5, /* writes wait until this mode ends */
-    SHARD_SHARES_TIME = 1 << 6,   /* background work takes half of an iteration */
-    SHARD_IS_WOKEN = 1 << 7,      /* a thread that is no shard calls node_knock() */
-    SHARD_IS_HOME = 1 << 8,       /* commands on home keys are routed to this node */
+    SHARD_SHARES_TIME = 1 << 5,   /* background work takes half of an iteration */
+    SHARD_IS_WOKEN = 1 << 6,      /* a thread that is no shard calls node_knock() */
+    SHARD_IS_HOME = 1 << 7,       /* commands on home keys are routed to this node */
     /* Keys may be ranked wrongly for now: they are evicted only from a quarter above maxmemory. */
-    SHARD_DEFERS_EVICTION = 1 << 9,
-    SHARD_STALLS_REPLICATION = 1 << 10, /* the writes of peers or a primary wait until this mode ends */
+    SHARD_DEFERS_EVICTION = 1 << 8,
 };
 
 void shard_set_mode(struct shard *shard, enum shard_mode mode, bool is_on);
 bool shard_has_mode(const struct shard *shard, enum shard_mode mode) __attribute__((pure));
-bool shard_has_stalled_writes(const struct shard *shard);
 void shard_skip_expiry(struct shard *shard);              /* no active expiry in this iteration */
 void shard_set_time(struct shard *shard, int64_t now_us); /* the wall clock that commands see */
 /* Passes the replies that were held back through check_reply again. `are_lost`: close their clients instead,

@@ -1,5 +1,7 @@
 /* The shard actor's life and its turn. */
+#include "shard/backpressure.h"
 #include "shard/clients/console.h"
+#include "shard/clients/input_flow.h"
 #include "shard/disk_wait.h"
 #include "shard/hooks.h"
 #include "shard/pubsub/pubsub.h"
@@ -101,6 +103,7 @@ void shard_destroy(struct shard *shard)
     eval_free(shard);
     tracking_stop(shard);
     while (shard->reply_pool_count) free(shard->reply_pool[--shard->reply_pool_count]);
+    claim_drop(shard, &shard->input_claim);
     memory_count_clients(shard, 0);
     if (!MUTANT(leaver_bytes_untold)) memory_count(shard);
     node_count_memory(shard->node, -fixed_bytes(shard));
@@ -328,11 +331,12 @@ static int64_t deadline(const struct shard *shard, int64_t max_wait_us)
     int64_t now = shard->now_monotonic_us;
     if (shard->ready || shard->output || shard->turn_waiters || shard->more_to_expire || shard->env.pending ||
         shard->evicts_more || shard->script_waits || now < shard->spins_until_us || shard->answering ||
-        shard->tracking.is_due || shard->decays_left)
+        shard->tracking.is_due || shard->decays_left || shard->input_waiters)
         return now;
     int64_t at = sooner(sooner(shard->next_cron_us, shard->census_at_us), next_expiry_us(shard));
     if (shard->pause_until_us) at = sooner(at, shard->pause_until_us);
     if (UNLIKELY(shard->disk_waiters != NULL)) at = sooner(at, now + DISK_WAIT_POLL_US);
+    if (UNLIKELY(shard->queue_waiters != NULL)) at = sooner(at, backpressure_poll_us(shard));
     for (unsigned left = shard->hooked.due_us; left; left &= left - 1)
         at = sooner(at, hooks_first(shard, left)->due_us(shard));
     if (at == SERVICE_AT_ONCE) return now;
@@ -380,7 +384,9 @@ static void keep_house(struct shard *shard)
     if (UNLIKELY(shard->now_monotonic_us >= shard->census_at_us)) census_step(shard);
     for (unsigned left = shard->hooked.background; left; left ^= 1u << hooks_last_place(left))
         shard->node->services[hooks_last_place(left)]->background(shard);
+    if (UNLIKELY(shard->input_claim.needed_bytes)) input_flow_step(shard);
     memory_tell_deadlines(shard);
+    if (loads) backpressure_set(shard, QUEUE_EVICTION, QUEUE_HAS_ROOM);
     if (!loads) memory_turn(shard); /* last: it tells what has changed */
 }
 

@@ -14,13 +14,4 @@
  * long script holds its locks across many short iterations. */
 int64_t shard_replication_slice_us(const struct shard *shard, int64_t blocked_since_us);
 
-/* True: other nodes' writes have to wait, for eviction or for the disk (SHARD_STALLS_REPLICATION). Work that
- * keeps locks across iterations should go on, because eviction may need those partitions.
- *
- * Clients cannot starve replication: the wait for eviction is decided before the iteration's commands run,
- * and clients wait for the disk sooner. */
-bool shard_replication_waits(const struct shard *shard);
-/* The deadline for such work that is left over. */
-int64_t shard_replication_retry_us(const struct shard *shard);
-
 #endif

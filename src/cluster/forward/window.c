@@ -4,6 +4,7 @@
 #include "cluster/forward/internal.h"
 
 #include "base/mutant.h"
+#include "shard/clients/input_flow.h"
 
 #define WINDOW_COMMANDS 1024
 #define WINDOW_BYTES    (256 << 10) /* of commands; the last one may go beyond */
@@ -81,7 +82,7 @@ static void destroy(struct forward_shard *own, struct forward_client *client)
     }
     free(window);
     client->relay.request_bytes = client->relay.reply_bytes = 0;
-    client->relay.is_blocked = client->relay.may_be_served = false;
+    client->relay.is_blocked = client->relay.may_be_served = client->relay.awaits_reader = false;
     session_recount(client->session);
     client->session->flags &= ~(uint32_t)(SESSION_OWED | SESSION_PARKED);
 }
@@ -516,5 +517,7 @@ void window_take_reply(struct forward_shard *own, const struct forward_source *s
     if (state == REPLY_PAUSED) client->window->paused |= forward_bit(source->node);
     if (state == REPLY_PAUSED && (client->window->is_parked || client->session->flags & SESSION_MUTE))
         window_drain(client->session);
+    client->relay.awaits_reader = client->window->paused != 0;
+    if (client->session->is_input_paused) input_flow_regulate(client->session);
     if (reply_is_last(state)) end_stream(own, client, source->node, state);
 }

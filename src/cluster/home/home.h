@@ -153,7 +153,7 @@ struct home_shared {
     _Atomic uint64_t reply_waiters; /* shards that hold replies back */
     _Atomic uint32_t closings;      /* of HOME_CLOSE; after the last entry has been sent */
     _Atomic uint32_t breaks;        /* the keys no longer match any mark, for lack of memory or a bad entry */
-    _Atomic uint64_t unflushed_bytes; /* of entries that wait for the lock of HOME_PARTITION */
+    _Atomic uint64_t queued_bytes;  /* of sealed entries that the cluster thread has not taken yet */
     _Atomic uint64_t letters_done;
     _Atomic bool is_loaded; /* `loaded` is valid */
     struct home_mark loaded;

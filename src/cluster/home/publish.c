@@ -74,9 +74,7 @@ static void publish_route(struct cluster_thread *t)
     const uint64_t term = status->serving_term;
     const bool has_not_left = home_of_term(term ? term : own->last_home_term) == t->shared->node;
     const bool is_congested =
-        home_is_leading(status) &&
-        home_ring_bytes_after(&own->ring, status->committed) + atomic_load(&home->unflushed_bytes) >
-            HOME_WINDOW_BYTES;
+        home_is_leading(status) && home_ring_bytes_after(&own->ring, status->committed) > HOME_WINDOW_BYTES;
     const bool delays_stop = (home_is_leading(status) || has_not_left) &&
                              t->status->linked & (own->ring.newest.voters | own->streaming);
     /* A node without a log takes the members for the voters, once it can tell who they are. */

@@ -36,6 +36,7 @@ static void take_letters(struct cluster_thread *t)
             continue;
         }
         DCHECK(letter->mark.term == t->home->writer_term); /* the shards write only in an open term */
+        atomic_fetch_sub(&home->queued_bytes, letter->len + letter->events_len);
         /* Without memory the followers find a gap, and get a copy. */
         if (!home_ring_append(&t->home->ring, letter)) {
             home_ring_reset(&t->home->ring, letter->mark);
@@ -282,7 +283,7 @@ static bool has_nothing_due(const struct cluster_thread *t)
 {
     const struct home_shared *home = &t->shared->home;
     return t->is_short && t->home->is_at_rest && t->now_us < t->home->status->due_us &&
-           inbox_is_empty(&home->to_thread) && !atomic_load(&home->unflushed_bytes);
+           inbox_is_empty(&home->to_thread);
 }
 
 static void home_step(struct cluster_thread *t)

@@ -8,11 +8,11 @@
 #include "command/string/msetex.h"
 #include "crdt/partition/shortcut/prefetch.h"
 #include "session/relay.h"
+#include "shard/backpressure.h"
 #include "shard/pubsub/counts.h"
 #include "store/internal.h"
 
-#define UNFRAMED_LEAST (256U << 10) /* so much in a lane never stalls its writes */
-#define STALL_POLL_US  200
+#define UNFRAMED_LEAST (256U << 10) /* so much in a lane is never too much */
 
 #define STREAM_ID_STARTS 8 /* a node's share of the low bits that make generated stream IDs unique */
 
@@ -30,6 +30,7 @@ void peers_add_entry(struct peers_shard *own, unsigned partition, const struct f
     struct cluster *cluster = own->cluster;
     frame_add(&cluster->epochs, own->lane, (uint16_t)partition, ++cluster->partitions[partition].sequence,
               entry, has_seen_more);
+    own->added_bytes += entry->bytes.len + FRAME_ENTRY_OVERHEAD;
     set_dirty(own);
 }
 
@@ -144,6 +145,15 @@ static bool take_record(struct shard *shard, void *state, struct record *record)
     return true;
 }
 
+/* The cluster thread may get too little CPU time to make frames of it. */
+static bool is_lane_full(const struct peers_shard *own)
+{
+    if (LIKELY(own->unframed_bytes <= UNFRAMED_LEAST)) return false;
+    const uint64_t share = share_bytes(SHARE_LANES, shard_config(own->shard)->maxmemory_bytes);
+    return own->unframed_bytes > share / atomic_load(&shard_node(own->shard)->shard_count) &&
+           atomic_load(&own->cluster->epochs.now) == own->unframed_position;
+}
+
 static void end_lane(struct peers_shard *own)
 {
     struct cluster *cluster = own->cluster;
@@ -161,20 +171,12 @@ static void end_lane(struct peers_shard *own)
     }
     atomic_store_explicit(&shared->position, position, memory_order_release);
     if (session) session->told = position;
-    own->unframed_bytes = own->change_bytes + (position == own->unframed_position ? own->unframed_bytes : 0);
+    own->unframed_bytes = own->added_bytes + (position == own->unframed_position ? own->unframed_bytes : 0);
     own->unframed_position = position;
-}
-
-/* Writes wait for a cluster thread that gets too little CPU time to make frames of them. */
-static void bound_lane(struct peers_shard *own)
-{
-    const struct node *node = shard_node(own->shard);
-    const uint64_t share = share_bytes(SHARE_LANES, shard_config(own->shard)->maxmemory_bytes);
-    if (atomic_load(&own->cluster->epochs.now) != own->unframed_position) own->unframed_bytes = 0;
-    const bool stalls = own->unframed_bytes > share / atomic_load(&node->shard_count);
-    if (stalls != own->stalls_writes) shard_set_mode(own->shard, SHARD_STALLS_WRITES, stalls);
-    own->stalls_writes = stalls;
-    if (stalls && !atomic_exchange(&own->cluster->has_full_lane, true)) own->lane->wakes = true;
+    own->added_bytes = 0;
+    if (LIKELY(!is_lane_full(own))) return;
+    backpressure_raise(own->shard, QUEUE_FRAMES);
+    if (!atomic_exchange(&cluster->has_full_lane, true)) own->lane->wakes = true;
 }
 
 /* For the client of a proxy (cluster/forward/survivors.c). */
@@ -429,7 +431,7 @@ static void begin(struct shard *shard)
         shard_set_mode(shard, SHARD_INCOMPLETE, !takes_clients);
     }
     peers_defer_eviction(own);
-    if (UNLIKELY(own->unframed_bytes > UNFRAMED_LEAST || own->stalls_writes)) bound_lane(own);
+    backpressure_set(shard, QUEUE_FRAMES, is_lane_full(own) ? QUEUE_STOPS_CLIENTS : QUEUE_HAS_ROOM);
     /* Until then its clock may be far off, and nothing must expire by that: see expire_now_ms(). */
     if (UNLIKELY(!own->has_served)) {
         shard_env(shard)->floor_ms = INT64_MIN;
@@ -465,8 +467,6 @@ static int64_t due_us(const struct shard *shard)
 {
     const struct peers_shard *own = peers_state(shard);
     if (own->has_new_waiter) return SERVICE_AT_ONCE;
-    const int64_t poll_us = shard_monotonic_us(shard) + STALL_POLL_US;
-    if (UNLIKELY(own->stalls_writes) && poll_us < own->due_us) return poll_us;
     return buffer_len(&own->used) && own->used_due_us < own->due_us ? own->used_due_us : own->due_us;
 }
 

@@ -66,7 +66,7 @@ struct peers_shard {
     int64_t until_us;
     enum peers_progress progress;
     uint64_t unframed_bytes, unframed_position; /* of the operations that have ended in that epoch */
-    bool stalls_writes;                         /* SHARD_STALLS_WRITES */
+    uint64_t added_bytes;                       /* to the lane, since the last operation ended */
     /* stream/shard/bulk.c */
     int64_t stop_us; /* monotonic: when it first saw the node stop; or 0 */
     bool may_stop;

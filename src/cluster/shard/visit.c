@@ -5,8 +5,8 @@
 #include "crdt/partition/doubt/doubt.h"
 #include "crdt/repair/repair.h"
 #include "cluster/stream/shard/prefetch.h"
+#include "shard/backpressure.h"
 #include "shard/share.h"
-#include "shard/slice.h"
 #include "shard/take.h"
 #include "store/follow.h"
 #include "store/hidden.h"
@@ -319,9 +319,9 @@ void peers_visit_some(struct shard *shard)
         own->poll_us = shard_monotonic_us(shard) + POLL_US;
         todo = bitmap_or(todo, exchanging);
     }
-    if (shard_replication_waits(shard)) {
+    if (backpressure_stops_replication(shard)) {
         todo = bitmap_and(todo, own->pinned);
-        own->due_us = shard_replication_retry_us(shard);
+        own->due_us = backpressure_retry_us(shard);
     }
     visit_all(own, bitmap_and(todo, share));
     exchanging = bitmap_or(bitmap_and(shared_load(&cluster->exchanging), share), own->pinned);

@@ -19,6 +19,7 @@
 #include "persist/shard/backup.h"
 #include "persist/shard/load.h"
 #include "persist/shard/redis_files.h"
+#include "shard/backpressure.h"
 #include "shard/execute.h"
 #include "shard/load_state.h"
 #include "shard/sink.h"
@@ -37,6 +38,7 @@ struct persist_shard {
     struct node *node;
     struct log_lane *lane;     /* NULL: the node keeps nothing */
     struct bitmap256 changed;  /* partitions, by the unit that runs */
+    int64_t queue_limit;       /* as of this iteration */
     uint64_t last_epoch;       /* of the operation that it committed last */
     uint64_t durable;          /* as it was when it looked last */
     uint64_t answered_durable; /* ... and at the last look at the clients that wait */
@@ -47,7 +49,6 @@ struct persist_shard {
     bool follows;                     /* its sink is open */
     bool gates;                       /* SHARD_HOLDS_REPLIES */
     bool holds_replies;               /* some are held back now */
-    bool is_full;                     /* SHARD_STALLS_WRITES */
     bool saves, saves_soon;           /* it writes a snapshot, and goes on at once, or in a moment */
     bool ends_loaded_run;             /* persist_may_end_load() has asked the WAL to rest */
     bool is_held;                     /* persist_is_held() */
@@ -72,6 +73,17 @@ static void say(void *context, enum config_log level, const char *sentence)
 static int64_t queue_limit(const struct shard *shard)
 {
     return (int64_t)share_bytes(SHARE_WAL_QUEUE, shard_config(shard)->maxmemory_bytes);
+}
+
+/* The chunks that lanes and snapshots are still filling do not count: waiting would not free them. */
+static bool queue_exceeds(const struct shard *shard, int64_t bytes)
+{
+    const struct node *node = shard_node(shard);
+    const int64_t all = atomic_load_explicit(&node->log->epochs.bytes, memory_order_relaxed);
+    if (LIKELY(all <= bytes)) return false;
+    const int64_t open_chunks = atomic_load(&node->saves->under_way_count) +
+                                __builtin_popcountll(atomic_load(&node->log->lanes_used));
+    return all - open_chunks * (int64_t)(sizeof(struct log_chunk) + LOG_CHUNK_BYTES) > bytes;
 }
 
 /* The running operation cannot wait, so what it adds beyond that limit goes to a temporary file. */
@@ -223,6 +235,7 @@ static void commit(struct shard *shard, void *state)
         }
     }
     own->changed = (struct bitmap256){0};
+    if (UNLIKELY(queue_exceeds(shard, own->queue_limit))) backpressure_raise(shard, QUEUE_WAL);
 }
 
 static void suspend(struct shard *shard, void *state, struct session_unit *unit)
@@ -462,17 +475,6 @@ static const char *write_error(const struct shard *shard)
     return own_state(shard)->misconf;
 }
 
-/* The chunks that lanes and snapshots are still filling do not count: waiting would not free them. */
-static bool queue_exceeds(const struct shard *shard, int64_t bytes)
-{
-    const struct node *node = shard_node(shard);
-    const int64_t all = atomic_load_explicit(&node->log->epochs.bytes, memory_order_relaxed);
-    if (LIKELY(all <= bytes)) return false;
-    const int64_t open_chunks = atomic_load(&node->saves->under_way_count) +
-                                __builtin_popcountll(atomic_load(&node->log->lanes_used));
-    return all - open_chunks * (int64_t)(sizeof(struct log_chunk) + LOG_CHUNK_BYTES) > bytes;
-}
-
 bool persist_is_behind(const struct shard *shard)
 {
     return shard_node(shard)->log && !own_state(shard)->misconf && queue_exceeds(shard, queue_limit(shard));
@@ -504,13 +506,12 @@ static void look_at_limits(struct shard *shard, struct persist_shard *own, struc
         own->misconf = misconf;
         service_review_writes(shard);
     }
-    const int64_t limit = queue_limit(shard);
-    const bool is_full = queue_exceeds(shard, limit);
+    const int64_t limit = own->queue_limit = queue_limit(shard);
+    enum queue_level level = QUEUE_HAS_ROOM;
     /* Replicated writes get half as much again, so that clients cannot starve them. */
-    if (UNLIKELY(is_full || own->is_full))
-        shard_set_mode(shard, SHARD_STALLS_REPLICATION, is_full && queue_exceeds(shard, limit + limit / 2));
-    if (UNLIKELY(is_full != own->is_full)) shard_set_mode(shard, SHARD_STALLS_WRITES, is_full);
-    own->is_full = is_full;
+    if (UNLIKELY(queue_exceeds(shard, limit)))
+        level = queue_exceeds(shard, limit + limit / 2) ? QUEUE_STOPS_ALL : QUEUE_STOPS_CLIENTS;
+    backpressure_set(shard, QUEUE_WAL, level);
 }
 
 /* A full sync has ended, and the WAL's thread has not noticed yet: writes must wait for it all the same. */
@@ -589,7 +590,7 @@ void persist_look(struct shard *shard)
                  !shard_has_mode(shard, SHARD_LOADING);
     if (UNLIKELY(gates || own->gates)) hold_replies(shard, gates);
     /* Before it looks: what comes after that is told. */
-    if (UNLIKELY(own->awaits_log || own->holds_replies || (own->is_full && shard_has_stalled_writes(shard))))
+    if (UNLIKELY(own->awaits_log || own->holds_replies || backpressure_has_waiters(shard)))
         atomic_fetch_or(&node->log_waiters, bit(shard));
     if (UNLIKELY(own->awaits_log)) answer_waiters(shard, own);
     if (UNLIKELY(atomic_load_explicit(&node->last_image, memory_order_relaxed) != 0) &&

@@ -5,10 +5,9 @@
 #include "session/waiter.h"
 #include "replication/primary/followers_internal.h"
 #include "replication/primary/definitions.h"
+#include "shard/backpressure.h"
 #include "shard/script/libraries.h"
 #include "shard/sink.h"
-
-#define STALL_LOOK_US 1000
 
 static struct feed_lane *lane_of(const struct shard *shard)
 {
@@ -148,12 +147,21 @@ static void take_sources(struct shard *shard, enum source_kind kind, uint64_t id
     sink_set_dirty(shard, &followers_service);
 }
 
+/* Under a maxmemory, writes wait for this node's disk and for shard 0. They never wait for a replica. */
+static bool is_queue_full(const struct shard *shard)
+{
+    const struct followers *all = followers_of(shard_node(shard));
+    const uint64_t queued = atomic_load(&all->unwritten_bytes) + (uint64_t)atomic_load(&all->order.bytes);
+    return queued > followers_room(shard_config(shard));
+}
+
 static void commit(struct shard *shard, void *state)
 {
     struct feed_lane *lane = lane_of(shard);
     if (UNLIKELY(atomic_load_explicit(&shard_node(shard)->units_are_void, memory_order_relaxed)))
         lane->unit.out.failed = true;
     feed_lane_end(&followers_of(shard_node(shard))->order, lane, shard_index(shard), false);
+    if (lane->has_sent && is_queue_full(shard)) backpressure_raise(shard, QUEUE_REPLICAS);
 }
 
 static void suspend(struct shard *shard, void *state, struct session_unit *unit)
@@ -270,16 +278,6 @@ static void configure(struct shard *shard)
     enforce_minimum(shard);
 }
 
-/* Under a maxmemory, writes wait for this node's disk and for shard 0. They never wait for a replica. */
-static void limit_queues(struct shard *shard, const struct followers *all)
-{
-    struct followers_shard *own = followers_state(shard);
-    const uint64_t queued = atomic_load(&all->unwritten_bytes) + (uint64_t)atomic_load(&all->order.bytes);
-    const bool stalls = queued > followers_room(shard_config(shard));
-    if (stalls != own->stalls_writes) shard_set_mode(shard, SHARD_STALLS_WRITES, stalls);
-    own->stalls_writes = stalls;
-}
-
 static void followers_look(struct shard *shard)
 {
     struct followers *all = followers_of(shard_node(shard));
@@ -287,7 +285,7 @@ static void followers_look(struct shard *shard)
     if (shard_index(shard) == 0 && !(all && all->copy) && followers_has_save_job(shard_node(shard)))
         followers_expect(shard);
     if (LIKELY(!all)) return;
-    limit_queues(shard, all);
+    backpressure_set(shard, QUEUE_REPLICAS, is_queue_full(shard) ? QUEUE_STOPS_CLIENTS : QUEUE_HAS_ROOM);
     struct followers_lane *own = &all->lanes[shard_index(shard)];
     uint32_t round = atomic_load(&all->round);
     if (shard_index(shard) == 0 && !inbox_is_empty(&all->order.inbox)) followers_state(shard)->leads = true;
@@ -393,8 +391,7 @@ static void before_replies(struct shard *shard)
 static int64_t due_us(const struct shard *shard)
 {
     const struct followers_shard *own = followers_state(shard);
-    const int64_t look_us = own->stalls_writes ? shard_monotonic_us(shard) + STALL_LOOK_US : INT64_MAX;
-    return own->leads && own->leads_at_us < look_us ? own->leads_at_us : look_us;
+    return own->leads ? own->leads_at_us : INT64_MAX;
 }
 
 static int64_t buffered_bytes(const struct node *node)

@@ -169,7 +169,6 @@ struct followers_shard {
     bool changes_all;                             /* by a command that they get as it is */
     bool awaits_followers, awaits_followers_anew; /* WAIT */
     snapshot_gate *gate;                          /* shard 0; may be NULL */
-    bool stalls_writes;                           /* SHARD_STALLS_WRITES */
     bool lacks_followers;                         /* min-replicas-to-write refuses writes */
 };
 

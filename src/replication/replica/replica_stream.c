@@ -2,6 +2,7 @@
  * A command that has to wait for a partition stays in the input, and is parsed again. */
 #include "replication/replica/replica_internal.h"
 
+#include "shard/backpressure.h"
 #include "shard/take.h"
 
 #define LOOK_EVERY 32 /* commands between two looks at the clock */
@@ -42,8 +43,7 @@ enum replica_pace replica_stream_step(struct replica *r)
     r->link.stream_awaited_us = 0;
     if (has_to_wait(shard, r->session)) return REPLICA_WAITS;
     /* A command that has some of its locks goes on, so that readers are not held up. */
-    if (shard_has_mode(shard, SHARD_STALLS_REPLICATION) && !r->session->gathers_since_us)
-        return REPLICA_POLLS;
+    if (backpressure_stops_replication(shard) && !r->session->gathers_since_us) return REPLICA_POLLS;
     int64_t until_us = io_monotonic_us(shard_io(shard)) + REPLICA_SLICE_US;
     for (int i = 1;
          pace == REPLICA_GOES_ON && (i % LOOK_EVERY || io_monotonic_us(shard_io(shard)) < until_us); i++)

@@ -2,6 +2,7 @@
  * moved. */
 #include "shard/clients/console.h"
 #include "shard/clients/direct_input.h"
+#include "shard/clients/input_flow.h"
 #include "shard/hooks.h"
 #include "shard/migrate/migrate.h"
 #include "shard/pubsub/pubsub.h"
@@ -295,6 +296,7 @@ void clients_stop_waiting(struct shard *shard, struct session *s)
     shard_wait_end(s);
     s->block = SESSION_RUNNING;
     session_recount(s);
+    input_flow_regulate(s);
 }
 
 void clients_close(struct shard *shard, struct session *s)
@@ -543,7 +545,9 @@ void clients_received(struct shard *shard, struct session *s, const struct io_co
         clients_close(shard, s);
         return;
     }
-    if (!clients_limit_input(shard, s) || s->block || s->detaching) return;
+    if (!clients_limit_input(shard, s)) return;
+    if (s->block) input_flow_regulate(s);
+    if (s->block || s->detaching) return;
     if (s->tail_len >= s->parser.need || direct_input_pays(s, s->tail_len)) shard_set_ready(shard, s);
 }
 

@@ -3,6 +3,7 @@
 
 #include "base/mark.h"
 #include "base/mutant.h"
+#include "shard/backpressure.h"
 #include "shard/take.h"
 
 static const char out_of_memory[] = "OOM command not allowed when used memory > 'maxmemory'.";
@@ -12,7 +13,7 @@ static bool limits_memory(const struct shard *shard)
     return shard->config.maxmemory_bytes && !(shard->modes & SHARD_LOADING);
 }
 
-/* Evicts before any command. It may wait for eviction, or for a partition that has something to evict. */
+/* Evicts before any command. It may wait for a partition that has something to evict. */
 static enum stage make_room(struct shard *shard, struct session *session, uint32_t flags)
 {
     for (;;) {
@@ -20,9 +21,6 @@ static enum stage make_room(struct shard *shard, struct session *session, uint32
         const enum memory_room room = memory_make_room(shard, &busy);
         shard->memory_is_full = room == MEMORY_FULL;
         if (UNLIKELY(session->tracking_mode)) tracking_deliver(shard, session); /* of evicted keys */
-        if (room == MEMORY_ROOM && flags & (COMMAND_DENYOOM | COMMAND_MAY_REPLICATE) &&
-            shard->memory_is_behind)
-            return stage_wait(session, &shard->stalled_writers, SESSION_WAITS_EVICTION);
         if (room != MEMORY_BUSY || !(flags & COMMAND_DENYOOM)) return STAGE_PASSED;
         MARK("dispatch.memory_waits");
         if (take_wait(shard, session, busy)) return STAGE_WAITS;
@@ -35,9 +33,19 @@ static const char *reason_to_refuse(const struct shard *shard, uint32_t flags)
     return flags & COMMAND_DENYOOM && shard->memory_is_full && limits_memory(shard) ? out_of_memory : NULL;
 }
 
-static bool stalls_writes(const struct shard *shard)
+/* A script cannot wait once it has begun. So it counts as a write and as a message unless it is declared
+ * read-only, as under CLIENT PAUSE WRITE. Within MULTI its flags are known already. */
+static enum stage wait_for_queues(struct shard *shard, struct session *session, const struct command *command,
+                                  const struct slice *argv, uint32_t flags)
 {
-    return shard->modes & SHARD_STALLS_WRITES && !shard->misconf;
+    if (command->flags & COMMAND_READONLY) return STAGE_PASSED;
+    if (command->route == COMMAND_ROUTE_SCRIPT) {
+        if (!session->in_multi && !eval_command_flags(shard, session, command, argv, &flags))
+            return STAGE_WAITS;
+        if (flags & COMMAND_WRITE) flags |= COMMAND_MAY_REPLICATE;
+    }
+    if (flags & COMMAND_MAY_REPLICATE && command->route != COMMAND_ROUTE_CHANNEL) flags |= COMMAND_WRITE;
+    return backpressure_delay(shard, session, flags) ? STAGE_WAITS : STAGE_PASSED;
 }
 
 /* busy-reply-to-all. A command that needs locks gets BUSY when it waits for one (dispatch.c). */
@@ -50,13 +58,13 @@ static const char *busy_error(const struct shard *shard, const struct session *s
 }
 
 enum stage admit_request(struct shard *shard, struct session *session, const struct command *command,
-                         uint32_t flags)
+                         const struct slice *argv, uint32_t flags)
 {
     if (MUTANT(exec_ignores_oom) && stage_is_exec(command)) flags &= ~(uint32_t)COMMAND_DENYOOM;
     if (MUTANT(exec_read_only_oom) && stage_is_exec(command)) flags |= COMMAND_DENYOOM;
     if (limits_memory(shard) && make_room(shard, session, flags) == STAGE_WAITS) return STAGE_WAITS;
-    if (UNLIKELY(stalls_writes(shard)) && flags & COMMAND_WRITE)
-        return stage_wait(session, &shard->stalled_writers, SESSION_WAITS_BACKLOG);
+    if (UNLIKELY(shard->full_queues) && wait_for_queues(shard, session, command, argv, flags) == STAGE_WAITS)
+        return STAGE_WAITS;
     const char *reason = reason_to_refuse(shard, flags);
     if (UNLIKELY(shard->config.busy_reply_to_all) && !reason) reason = busy_error(shard, session, command);
     return reason ? answer_reject(shard, session, command, reason) : STAGE_PASSED;
@@ -73,7 +81,7 @@ bool dispatch_delay_write(struct shard *shard, struct session *session)
 {
     if (shard->pause_until_us)
         shard_wait_in(&shard->pause_waiters, session, SESSION_WAITS_PAUSE);
-    else if (stalls_writes(shard))
-        shard_wait_in(&shard->stalled_writers, session, SESSION_WAITS_BACKLOG);
+    else
+        backpressure_delay(shard, session, COMMAND_WRITE);
     return session->block != SESSION_RUNNING;
 }

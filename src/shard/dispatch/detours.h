@@ -3,7 +3,7 @@
  * dispatch.c has one path for a request, which is compiled twice. The general copy tests each condition
  * where it matters, with DETOUR(). The fast copy is for a plain request (execute.h) for which none holds:
  * there DETOUR() is a constant. It skips the stages before "lock", so whatever they test must be in this
- * table, or in is_local(). A plain command must not be able to change one of these conditions. */
+ * table, or in is_local(). A plain command must not change a condition that is tested after its handler. */
 #ifndef WEFT_SHARD_DISPATCH_DETOURS_H
 #define WEFT_SHARD_DISPATCH_DETOURS_H
 
@@ -23,15 +23,14 @@
     X(is_paused,     shard->pause_until_us)                                                                  \
     X(is_monitored,  shard->monitor_shards)                                                                  \
     X(fails_writes,  shard->misconf)                                                                         \
-    X(stalls_writes, shard->modes & SHARD_STALLS_WRITES)                                                     \
+    X(has_backlog,   shard->full_queues)                                                                     \
     X(holds_replies, shard->modes & SHARD_HOLDS_REPLIES)                                                     \
     X(keeps_expired, shard->modes & (SHARD_MIRRORS | SHARD_LOADING))                                         \
     X(is_gated,      shard->key_gates)                                                                       \
     OR_ELSE                                                                                                  \
     X(has_to_read,   shard_waits_for_reader(shard, session))                                                 \
     OR_ELSE                                                                                                  \
-    X(lacks_memory,  shard->config.maxmemory_bytes &&                                                        \
-                     (shard->memory_is_full | shard->memory_is_behind || !memory_has_room(shard)))
+    X(lacks_memory,  shard->config.maxmemory_bytes && (shard->memory_is_full || !memory_has_room(shard)))
 /* clang-format on */
 
 #define DETOUR_DEFINE(name, value)                                                                           \

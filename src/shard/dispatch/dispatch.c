@@ -28,7 +28,7 @@ static inline bool may_fail_check(const struct shard *shard, const struct sessio
 
 static inline bool may_lack_resources(const struct shard *shard, const struct session *session)
 {
-    return detour_fails_writes(shard, session) | detour_stalls_writes(shard, session) |
+    return detour_fails_writes(shard, session) | detour_has_backlog(shard, session) |
                detour_is_tracking(shard, session) | shard->config.busy_reply_to_all ||
            detour_lacks_memory(shard, session);
 }
@@ -39,7 +39,7 @@ static enum stage queue(struct shard *shard, struct session *session, const stru
 {
     enum stage result = STAGE_PASSED;
     if (UNLIKELY(may_lack_resources(shard, session)))
-        result = admit_request(shard, session, request->command,
+        result = admit_request(shard, session, request->command, argv,
                                route_may_leave(shard, request, argv) ? 0 : flags);
     return result == STAGE_PASSED ? answer_queue(shard, session, request, argv, flags) : result;
 }
@@ -58,7 +58,7 @@ begin(struct shard *shard, struct session *session, const struct request *reques
     }
     if (shard->gates || shard->node->cluster) result = route_request(shard, session, request, argv);
     if (result == STAGE_PASSED && UNLIKELY(may_lack_resources(shard, session)))
-        result = admit_request(shard, session, request->command, flags);
+        result = admit_request(shard, session, request->command, argv, flags);
     return result == STAGE_PASSED ? lock_request(shard, session, request, argv) : result;
 }
 

@@ -53,7 +53,7 @@ bool route_may_leave(const struct shard *shard, const struct request *request, c
 
 /* ---- admit.c ---- */
 enum stage admit_request(struct shard *shard, struct session *session, const struct command *command,
-                         uint32_t flags);
+                         const struct slice *argv, uint32_t flags);
 
 /* ---- lock.c and lock_inline.h: these go on to run the command ---- */
 enum stage lock_request(struct shard *shard, struct session *session, const struct request *request,

@@ -4,8 +4,8 @@
  * the corresponding flags. Other scripts are judged command by command (calls.c).
  *
  * Finding a script's flags needs all partitions, so they are usually checked when it starts. Dispatch asks
- * for them earlier only if it has to decide before that: inside MULTI and during CLIENT PAUSE. Tests:
- * test/blackbox/scripting/functions_test.py. */
+ * for them earlier only if it has to decide before that: inside MULTI, during CLIENT PAUSE and under
+ * backpressure. Tests: test/blackbox/scripting/functions_test.py. */
 #include "shard/hooks.h"
 #include "shard/script/run.h"
 #include "shard/take.h"

@@ -38,13 +38,10 @@ def make_text(megabytes):
     return b'{"log":{"lines":[%s]}}' % b','.join(lines)
 
 
-def fill(c, megabytes, tag='', peers=0):
-    """With `peers` the backlog stays empty, however slow they are. A large request needs that room."""
+def fill(c, megabytes, tag=''):
     for first in range(0, megabytes * 256, 256):
         commands = [('SET', tag + str(i), NOISE[:4000]) for i in range(first, first + 256)]
         equal(set(c.pipeline(commands)), {('+', b'OK')})
-        if peers:
-            equal(c('WAIT', peers, 0), peers)
 
 
 def check_refused(c, *command):
@@ -245,9 +242,9 @@ def a_full_member_evicts_first_for_home_keys_and_when_cut_off(t):
         with homed(t, 3, *LIMIT, *EVICTS) as cluster:
             home = cluster.nodes[wait_home(cluster)]
             c = home.conn(timeout=300)
-            fill(c, 78, peers=2)
             if key == 'large':
-                cluster.network.isolate(wait_home(cluster))
+                cluster.network.isolate(wait_home(cluster))     # so its backlog fills up
+            fill(c, 78)
             equal([c('SET', key, NOISE * 16), c('STRLEN', key)], [b'OK', 16 * MB])
             check_peak(home, 'SET %s on a full member' % key, LIMIT_MB // 4, LIMIT_MB)
 

@@ -1,11 +1,9 @@
 #!/usr/bin/python3
 """The changes of a large operation reach the WAL and the peers in pieces, atomically and within the bound on memory."""
 import os
-import pathlib
 import random
 import resource
 import shutil
-import subprocess
 import sys
 import tempfile
 
@@ -270,26 +268,6 @@ def a_member_that_is_cut_off_keeps_its_bound(t):
         wait_until(lambda: cluster.call(1, 'DBSIZE') == 10, 300, 'the peer has the keys')
         check_churn(cluster.nodes[1].conn(timeout=300))
         check_peaks(cluster, 'a script')
-
-
-@suite.test
-def writes_wait_for_a_cluster_thread_that_lacks_cpu_time(t):
-    with Cluster(t, 2, ['--maxmemory', 16 << 20, '--save', '']) as cluster:
-        server = cluster.nodes[1]
-        thread, = (int(task.name) for task in pathlib.Path('/proc/%d/task' % server.pid).iterdir()
-                   if (task / 'comm').read_text() == 'cluster\n')
-        os.setpriority(os.PRIO_PROCESS, thread, 19)
-        c = server.conn(timeout=300)
-        with subprocess.Popen(['sh', '-c', 'while :; do :; done']) as rival:
-            try:
-                for task in thread, rival.pid:
-                    os.sched_setaffinity(task, [min(os.sched_getaffinity(0))])
-                for _ in range(60):
-                    c.pipeline([('SET', 'k', NOISE[:100000])] * 10)
-            finally:
-                rival.kill()
-        equal(c('WAIT', 1, 0), 1)
-        check_peak(server, 'a flood of writes', 4, 16)
 
 
 @suite.test

@@ -9,6 +9,7 @@
 #include "replication/primary/followers.h"
 #include "replication/replica/replica.h"
 #include "server/features.h"
+#include "shard/backpressure.h"
 #include "shard/migrate/migrate.h"
 #include "shard/sink.h"
 #include "shard/slice.h"
@@ -548,15 +549,20 @@ static void the_first_write_error_wins(void **state)
     EXPECT("SET k w", "+OK");
 }
 
-static void stalled_writes_run_when_the_mode_ends(void **state)
+static void writes_wait_until_all_queues_have_room(void **state)
 {
     struct shard *shard = shard_at(0);
-    shard_set_mode(shard, SHARD_STALLS_WRITES, true);
+    backpressure_set(shard, QUEUE_WAL, QUEUE_STOPS_ALL);
+    backpressure_raise(shard, QUEUE_WAL);
+    backpressure_raise(shard, QUEUE_FRAMES);
     say(1, "SET k v");
     assert_string_equal(hear(1, SCRIPT_QUIET_US), "...");
-    assert_true(shard_has_stalled_writes(shard));
+    assert_true(backpressure_has_waiters(shard) && backpressure_stops_replication(shard));
     EXPECT("GET k", "nil");
-    shard_set_mode(shard, SHARD_STALLS_WRITES, false);
+    backpressure_set(shard, QUEUE_WAL, QUEUE_HAS_ROOM);
+    assert_false(backpressure_stops_replication(shard));
+    assert_string_equal(hear(1, SCRIPT_QUIET_US), "...");
+    backpressure_set(shard, QUEUE_FRAMES, QUEUE_HAS_ROOM);
     assert_string_equal(hear(1, SCRIPT_HEAR_US), "+OK");
 }
 
@@ -619,7 +625,7 @@ int main(void)
         TEST(pinned_keys_expire_at_release_although_the_clock_went_back, two_shards),
         TEST(only_closed_gates_are_asked, one_shard),
         TEST(the_first_write_error_wins, one_shard),
-        TEST(stalled_writes_run_when_the_mode_ends, one_shard),
+        TEST(writes_wait_until_all_queues_have_room, one_shard),
         TEST(each_service_reads_its_own_part_of_a_report, one_shard),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -9,9 +9,9 @@
 #include "base/mutant.h"
 #include "persist/shard/load.h"
 #include "persist/shard/persist.h"
+#include "shard/backpressure.h"
 #include "shard/execute.h"
 #include "shard/sink.h"
-#include "shard/slice.h"
 #include "shard/take.h"
 #include "store/mutate/mutate.h"
 
@@ -398,7 +398,7 @@ static int work_on(struct shard *shard, struct adopt_shard *own, struct partitio
 static int work_some(struct shard *shard, struct adopt_shard *own, bool writes)
 {
     const int64_t until_us = io_monotonic_us(shard_io(shard)) + SLICE_US;
-    own->has_more = shard_replication_waits(shard);
+    own->has_more = backpressure_stops_replication(shard);
     if (own->has_more) return 0;
     if (own->plan == PLAN_NONE) make_plan(shard, own);
     if (writes && !choose_origin(shard, own)) return 0;
@@ -469,7 +469,7 @@ static int64_t due_us(const struct shard *shard)
 {
     const struct adopt_shard *own = own_state(shard);
     const enum adoption_phase phase = adoption_phase(cluster_of(shard));
-    if (own->has_more) return shard_replication_retry_us(shard);
+    if (own->has_more) return backpressure_retry_us(shard);
     if (phase == ADOPTION_LOADING && !shard_index(shard) && !shard_has_mode(shard, SHARD_LOADING))
         return SERVICE_AT_ONCE;
     const bool polls = shard_index(shard) == 0 && phase > ADOPTION_SURVEYS && phase < ADOPTION_SPREADS;

@@ -6,7 +6,7 @@
 
 #include "crdt/lattice/vector.h"
 #include "persist/shard/persist.h"
-#include "shard/slice.h"
+#include "shard/backpressure.h"
 #include "shard/take.h"
 #include "store/follow.h"
 
@@ -274,8 +274,8 @@ static void run_job(void *context)
 static bool take_partitions(struct peers_shard *own)
 {
     struct shard *shard = own->shard;
-    if (shard_replication_waits(shard)) {
-        const int64_t retry_us = shard_replication_retry_us(shard);
+    if (backpressure_stops_replication(shard)) {
+        const int64_t retry_us = backpressure_retry_us(shard);
         if (retry_us < own->due_us) own->due_us = retry_us;
         return false;
     }

@@ -3,6 +3,7 @@
 
 #include "base/mutant.h"
 #include "persist/shard/persist.h"
+#include "shard/backpressure.h"
 #include "shard/load_state.h"
 #include "shard/slice.h"
 #include "shard/tracking/tracking.h"
@@ -280,7 +281,7 @@ static bool carry_out_some(struct home_shard *own)
     while (own->first) {
         struct home_letter *letter = home_letter_of(own->first);
         const bool has_data = letter->letter.kind == HOME_ENTRY || letter->letter.kind == HOME_COPY_PART;
-        if (has_data && shard_replication_waits(own->shard)) break;
+        if (has_data && backpressure_stops_replication(own->shard)) break;
         is_free = !(has_data && is_closing_for_load(own)) && carry_out(own, letter);
         if (!is_free) break;
         const bool looks = ++count % BATCH == 0 || letter->len > 4096;
@@ -349,7 +350,7 @@ void home_apply_some(struct home_shard *own)
     if (has_more)
         own->due_us = SERVICE_AT_ONCE;
     else if (own->first && is_free)
-        own->due_us = shard_replication_retry_us(shard);
+        own->due_us = backpressure_retry_us(shard);
     else if (!is_free)
         retry_soon(own);
     else if (!own->has_copies)

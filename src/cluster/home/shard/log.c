@@ -1,7 +1,9 @@
 /* See log.h. */
 #include "cluster/home/shard/service.h"
 
+#include "base/shares.h"
 #include "persist/shard/persist.h"
+#include "shard/backpressure.h"
 #include "shard/home_access.h"
 #include "shard/shown.h"
 #include "shard/take.h"
@@ -69,7 +71,14 @@ static void seal(const struct home_shard *own, struct home_log *log, bool has_se
     letter->mark = log->mark;
     *(log->first ? &log->last->next : &log->first) = &letter->letter;
     log->last = &letter->letter;
-    atomic_fetch_add(&own->shared->unflushed_bytes, letter->len + letter->events_len);
+    atomic_fetch_add(&own->shared->queued_bytes, letter->len + letter->events_len);
+}
+
+bool home_log_is_full(const struct home_shard *own)
+{
+    const uint64_t bytes = atomic_load_explicit(&own->shared->queued_bytes, memory_order_relaxed);
+    return bytes > HOME_WINDOW_BYTES ||
+           bytes > share_bytes(SHARE_LANES, shard_config(own->shard)->maxmemory_bytes);
 }
 
 /* ---- operations ---- */
@@ -138,7 +147,7 @@ static uint64_t add_operation(struct home_shard *own, struct home_operation *ope
     const uint64_t index = atomic_load(&own->store->newest_index);
     io_mutex_unlock(&own->store->lock);
     empty(&operation->images.bytes);
-    own->has_log_news |= is_full; /* it looks at `unflushed_bytes` */
+    if (is_full && home_log_is_full(own)) backpressure_raise(own->shard, QUEUE_HOME_LOG);
     return index;
 }
 
@@ -245,13 +254,15 @@ void home_log_flush(struct home_shard *own)
     log->first = NULL;
     log->images = (struct buffer){0};
     atomic_store(&log->is_pending, false);
-    atomic_store(&own->shared->unflushed_bytes, 0);
     home_log_unlock(own);
 
     home_images_deliver(own->store, &images);
     buffer_free(&images);
     own->has_log_news = true;
     if (is_broken) {
+        for (struct letter *at = first; at; at = at->next)
+            atomic_fetch_sub(&own->shared->queued_bytes,
+                             home_letter_of(at)->len + home_letter_of(at)->events_len);
         home_letters_release(first);
         home_break(own);
     }

@@ -13,8 +13,7 @@
  *  L2 The WAL and the cluster thread get the entries in order, so a restart finds a prefix of the log.
  *  L3 `newest_index` of the store covers every operation that has ended.
  *
- * Bound: commands wait while HOME_WINDOW_BYTES are not flushed. Tests: test/blackbox/home/partitions_test.py,
- * the simulator. */
+ * Bound: QUEUE_HOME_LOG (shard/backpressure.h). Tests: test/blackbox/home/partitions_test.py, the simulator. */
 #ifndef WEFT_CLUSTER_HOME_SHARD_LOG_H
 #define WEFT_CLUSTER_HOME_SHARD_LOG_H
 
@@ -58,6 +57,7 @@ void home_operation_free(struct home_operation *operation);
 /* Flushes the log if it can lock HOME_PARTITION. The shard holds no partition. False: try again. */
 bool home_log_try_flush(struct home_shard *own);
 
+bool home_log_is_full(const struct home_shard *own); /* too much waits for a flush or the cluster thread */
 /* The rest needs the lock of HOME_PARTITION. */
 void home_log_flush(struct home_shard *own); /* it may call home_break() */
 void home_log_begin_term(struct home_shard *own, struct home_mark before_first);

@@ -4,7 +4,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "shard/slice.h"
+#include "shard/backpressure.h"
 
 #define BUSY_US 2000
 #define IDLE_US 100000
@@ -137,8 +137,8 @@ void home_move_some(struct home_shard *own)
     const int64_t now_us = shard_monotonic_us(own->shard);
     bool goes_on = !inbox_is_empty(inbox) || moves->term != own->term;
     if (LIKELY(!goes_on && !own->term && !moves->task.state)) return;
-    if (shard_replication_waits(own->shard)) {
-        const int64_t retry_us = shard_replication_retry_us(own->shard);
+    if (backpressure_stops_replication(own->shard)) {
+        const int64_t retry_us = backpressure_retry_us(own->shard);
         if (retry_us < own->due_us) own->due_us = retry_us;
         return;
     }

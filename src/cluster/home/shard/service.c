@@ -3,6 +3,7 @@
 
 #include "base/mutant.h"
 #include "persist/shard/persist.h"
+#include "shard/backpressure.h"
 #include "shard/home_access.h"
 #include "shard/take.h"
 
@@ -283,6 +284,7 @@ static void begin(struct shard *shard)
         own->term = term;
         shard_set_mode(shard, SHARD_IS_HOME, home_of_term(term) == shard_node(shard)->cluster->node);
     }
+    backpressure_set(shard, QUEUE_HOME_LOG, home_log_is_full(own) ? QUEUE_STOPS_CLIENTS : QUEUE_HAS_ROOM);
     if (LIKELY(!term && !own->holds_replies)) return;
     const uint32_t round = atomic_load(&shared->commit_round);
     if (own->holds_replies && (round != own->commit_round || own->stop_us)) {

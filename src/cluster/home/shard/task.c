@@ -7,6 +7,7 @@
 #include "cluster/home/shard/move.h"
 
 #include "base/mutant.h"
+#include "shard/backpressure.h"
 #include "store/mutate/mutate.h"
 
 #define WRITE_BYTES (16U << 10) /* of keys that leave, in one atomic operation */
@@ -156,7 +157,7 @@ static bool send_part(struct home_shard *own, struct move_task *task)
 static struct partition *lock_for_writing(struct home_shard *own, unsigned p)
 {
     const struct cluster_partition *part = &move_cluster(own)->partitions[p];
-    struct partition *partition = shard_has_mode(own->shard, SHARD_STALLS_WRITES) ? NULL : move_lock(own, p);
+    struct partition *partition = backpressure_stops_writes(own->shard) ? NULL : move_lock(own, p);
     if (!partition || part->is_active) return partition;
     move_unlock(own, p);
     return NULL;
