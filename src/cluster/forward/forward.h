@@ -24,7 +24,7 @@
  *     has changed nothing: a pop with no accepted offer, or a command for the home that may be repeated.
  *  F2 Within a window, all commands on one partition go to one node, in order.
  *  F3 Before a client uses a partition on another node than the one it last wrote it on, it waits, for a
- *     limited time, until that write has been replicated (writes.c).
+ *     limited time, until that write has been replicated (writes.c). It does so again for a new holder.
  *  F4 A client has one window, which is bounded in commands and bytes. A proxy with many bytes of replies
  *     pauses until its client has taken them. No window begins, and no proxy replies, on a congested link.
  *  F5 The records of other clients pass a large request or reply. The later ones of its own window are sent

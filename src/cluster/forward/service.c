@@ -146,7 +146,7 @@ static void publish_takers(const struct forward_shard *own)
 static void begin(struct shard *shard)
 {
     struct forward_shard *own = forward_state(shard);
-    const struct peers_shard *peers = peers_state(shard);
+    struct peers_shard *peers = peers_state(shard);
     const bool is_partial = (peers->map->is_partial || peers->map->diverts) && peers->has_served;
     const bool has_new_map = is_partial != own->is_partial || peers->map->version != own->map_version;
     const bool is_engaged = is_partial || own->proxy_count || atomic_load(&own->transit->clients) ||
@@ -166,6 +166,8 @@ static void begin(struct shard *shard)
     if (!shard_config(shard)->cluster_enabled) shard_context(shard)->unrouted = shard_context(shard)->local;
     own->has_new_map = is_engaged;
     tracked_reads_follow_map(own);
+    if (is_engaged) writes_recall(own, &peers->has_new_holder);
+    peers->has_new_holder = (struct bitmap256){0};
 }
 
 static void follow_links(struct forward_shard *own, uint32_t link_changes)

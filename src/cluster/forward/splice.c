@@ -241,7 +241,7 @@ static void fill(struct splice *splice, const struct forward_hole *hole)
         other_clients_take(splice->own, forward_client_of(splice->session), splice->parts);
     if (hole->kind == HOLE_PARTS) searches_take(forward_client_of(splice->session), hole, splice->parts);
     if (hole->kind == HOLE_SETTLED)
-        writes_end_settling(forward_client_of(splice->session), hole->nodes, splice->parts);
+        writes_end_settling(splice->own, forward_client_of(splice->session), hole->nodes, splice->parts);
     if (hole->is_silent) return;
     if (lost) {
         put_loss(splice, hole, lost);

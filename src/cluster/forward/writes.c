@@ -250,7 +250,8 @@ static void forget_writer(struct forward_client *client, unsigned partition)
     bitmap_drop(&client->kept_writers, partition);
 }
 
-void writes_end_settling(struct forward_client *client, uint64_t nodes, const struct slice *replies)
+void writes_end_settling(const struct forward_shard *own, struct forward_client *client, uint64_t nodes,
+                         const struct slice *replies)
 {
     const struct forward_window *window = client->window;
     for (; nodes; nodes &= nodes - 1) {
@@ -258,10 +259,36 @@ void writes_end_settling(struct forward_client *client, uint64_t nodes, const st
         struct slice reply = replies[node];
         int64_t count = 0;
         splice_take_line(&reply, &count);
-        if (count < __builtin_popcountll(window->streams[node]->awaited_nodes)) continue;
+        const uint64_t awaited = window->streams[node]->awaited_nodes;
+        if (count < __builtin_popcountll(awaited)) continue;
         for (int p = bitmap_next(&window->partitions, 0); p >= 0;
-             p = bitmap_next(&window->partitions, (unsigned)p + 1))
-            if (client->writers[p] == node) forget_writer(client, (unsigned)p);
+             p = bitmap_next(&window->partitions, (unsigned)p + 1)) {
+            const uint64_t newcomers = forward_holders(own, (unsigned)p) & ~awaited & ~forward_bit(node);
+            if (client->writers[p] != node) continue;
+            if (newcomers && !MUTANT(forward_trusts_new_holder))
+                bitmap_drop(&client->kept_writers, (unsigned)p); /* it waits again */
+            else
+                forget_writer(client, (unsigned)p);
+        }
+    }
+}
+
+static void recall_writer(struct forward_client *client, unsigned node, struct bitmap256 partitions)
+{
+    for (int p = bitmap_next(&partitions, 0); p >= 0; p = bitmap_next(&partitions, (unsigned)p + 1))
+        if (!client->writers[p]) client->writers[p] = (uint8_t)node;
+}
+
+void writes_recall(const struct forward_shard *own, const struct bitmap256 *partitions)
+{
+    if (bitmap_is_empty(partitions) || MUTANT(forward_trusts_new_holder)) return;
+    for (struct session *s = shard_sessions(own->shard); s; s = s->all_next) {
+        struct forward_client *client = s->relay ? forward_client_of(s) : NULL;
+        if (!client) continue;
+        recall_writer(client, own->self, bitmap_and(s->written, *partitions));
+        for (const struct forward_writes *w = client->writes; w < client->writes + client->write_count; w++)
+            if (can_ask(own, w))
+                recall_writer(client, origin_node(w->origin), bitmap_and(w->partitions, *partitions));
     }
 }
 

@@ -67,6 +67,7 @@ struct peers_shard {
     enum peers_progress progress;
     uint64_t unframed_bytes, unframed_position; /* of the operations that have ended in that epoch */
     uint64_t added_bytes;                       /* to the lane, since the last operation ended */
+    struct bitmap256 has_new_holder;            /* by the maps that forwarding has not seen yet */
     /* stream/shard/bulk.c */
     int64_t stop_us; /* monotonic: when it first saw the node stop; or 0 */
     bool may_stop;

@@ -11,14 +11,24 @@ static struct cluster_shard *slot_of(const struct peers_shard *own)
     return &own->cluster->shards[shard_index(own->shard)];
 }
 
+static struct bitmap256 find_new_holders(const struct placement_map *old, const struct placement_map *map)
+{
+    struct bitmap256 partitions = bitmap_without(map->served, old->served);
+    for (unsigned p = 0; p < PARTITION_COUNT; p++)
+        if (map->partitions[p].serving & ~old->partitions[p].serving) bitmap_add(&partitions, p);
+    return partitions;
+}
+
 void peers_take_map(struct peers_shard *own)
 {
     struct cluster_shard *slot = slot_of(own);
     if (own->map && (own->suspended || eval_began_us(own->shard))) return;
     if (!own->map) atomic_store(&slot->map_version, 0); /* first: nothing is final until it has the newest */
-    placement_map_release(own->map);
+    struct placement_map *old = own->map;
     own->map = atomic_exchange(&slot->map, NULL);
     CHECK(own->map);
+    if (old) own->has_new_holder = bitmap_or(own->has_new_holder, find_new_holders(old, own->map));
+    placement_map_release(old);
     atomic_store(&slot->map_version, own->map->version);
 }
 
