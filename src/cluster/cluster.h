@@ -270,7 +270,7 @@ struct cluster {
     _Atomic uint64_t first_exchange;    /* receivers with a lower number are cancelled */
     _Atomic uint64_t joinable_exchange; /* tied exchanges up to this number may join (repair/pass.c) */
     _Atomic bool has_full_lane;         /* a shard's writes wait for the next frame */
-    _Atomic uint64_t spread_position;   /* of this origin: all members have had it at some time */
+    _Atomic uint64_t common_position;   /* of this origin: all members have had it at some time */
     struct cluster_position positions[ORIGINS_MAX];
     struct causal_shared causal;
     struct spread_shared spread;

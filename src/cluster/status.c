@@ -145,13 +145,12 @@ static void publish_lag(struct cluster_thread *t, unsigned node)
 static void status_publish_lag(struct cluster_thread *t)
 {
     struct cluster *cluster = t->shared;
-    uint64_t everywhere = t->own->complete;
+    const uint64_t everywhere = replog_everywhere(t, t->own);
     bool is_news = false;
     for (unsigned node = 1; node < ORIGIN_NODES; node++) {
         struct cluster_member *member = &cluster->nodes[node];
         if (!t->origins[node] || node == cluster->node) continue;
         publish_lag(t, node);
-        if (t->own->acked[node] < everywhere) everywhere = t->own->acked[node];
         const bool is_linked = t->status->linked & node_id_bit(node);
         if (atomic_load(&member->acked) == t->own->acked[node] &&
             atomic_load(&member->is_linked) == is_linked)
@@ -160,8 +159,8 @@ static void status_publish_lag(struct cluster_thread *t)
         atomic_store(&member->is_linked, is_linked);
         atomic_store(&member->acked, t->own->acked[node]); /* before it looks who waits */
     }
-    if (everywhere > atomic_load_explicit(&cluster->spread_position, memory_order_relaxed))
-        atomic_store_explicit(&cluster->spread_position, everywhere, memory_order_relaxed);
+    if (everywhere > atomic_load_explicit(&cluster->common_position, memory_order_relaxed))
+        atomic_store_explicit(&cluster->common_position, everywhere, memory_order_relaxed);
     atomic_store_explicit(&cluster->backlog_bytes, t->log_bytes, memory_order_relaxed);
     uint64_t waiters =
         is_news && atomic_load(&cluster->ack_waiters) ? atomic_exchange(&cluster->ack_waiters, 0) : 0;

@@ -5,13 +5,15 @@
  * sides: any difference there is one that nothing else would find. The exchanges run on the shards
  * (shard/exchange.c).
  *
- * Most exchanges join as soon as they have all. Some stay *staged* until every partition that lacks something
- * of the report is, and then join together: all on a causal node (causal/causal.h), and elsewhere those with
- * a *tie*. That is the source's position of the last large operation (stream/shard/bulk.c) that has changed
- * this partition and others, until the receiver, or all members, have acknowledged it. It may have moved a
- * value, which would be lost with the source if only its removal were joined: even an empty node passes that
- * on. A report of that position names all its partitions. So if a tie is newer than the report, the exchanges
- * are refreshed for a later one. */
+ * An exchange usually merges its partition as soon as it has received all differences. A *staged* one waits
+ * until all partitions that lack something of the report have theirs, and they are merged together. On a
+ * causal node all are staged (causal/causal.h). Elsewhere only those with a *tie* are.
+ *
+ * A tie protects a large operation on several partitions (stream/shard/bulk.c), such as a RENAME. If a node
+ * merged only the removal and passed that on, the value would be lost with the source. So the source marks
+ * these partitions with the operation's position in its stream, until the receiver or all members have
+ * acknowledged that position. Only a report from that position on names all of them. If the report is older,
+ * the staged exchanges are repeated for a newer one. */
 #include "cluster/internal.h"
 
 #include <inttypes.h>

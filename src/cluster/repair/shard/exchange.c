@@ -20,7 +20,7 @@ static uint64_t find_tie(const struct cluster *cluster, const struct parcel *par
 {
     const struct cluster_partition *part = &cluster->partitions[parcel->partition];
     if (parcel->kind == PARCEL_STAGED) return part->receiver->tie;
-    const bool is_lacking = part->tie > atomic_load(&cluster->spread_position) &&
+    const bool is_lacking = part->tie > atomic_load(&cluster->common_position) &&
                             part->tie > atomic_load(&cluster->nodes[parcel->route->node].acked);
     return parcel->kind == PARCEL_REPLY && is_lacking ? part->tie : 0;
 }
