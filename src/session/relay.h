@@ -66,7 +66,7 @@ struct session_relay {
     bool is_part;                /* SESSION_PROXY: its command is one holder's part of another node's */
     bool is_restarted;           /* by wait_restart() */
     bool is_blocked;             /* its parked command blocks on the other node */
-    bool awaits_reader;          /* a holder sends no more replies until the client has read some */
+    bool awaits_reader;          /* as of the last reply: a holder sends no more until the client reads */
     bool may_be_served; /* that command is a pop which may be running there, so invalidations wait for it */
     bool ends_watch;    /* an EXEC was refused, so keys that it watches on another node count no more */
 };

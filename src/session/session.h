@@ -199,7 +199,7 @@ struct session {
     size_t input_len, input_at;
     char *tail;
     size_t tail_len, tail_capacity;
-    size_t tail_at; /* bytes of the allocation before it, which have run */
+    size_t tail_at;      /* bytes of the allocation before it, which have run */
     size_t tail_granted; /* the capacity for which room was made (shard/clients/input_flow.h) */
     struct resp_parser parser;
     /* output */

@@ -35,7 +35,7 @@ enum wait_property {
     WAIT_OUTLASTS_CLOSE = 1 << 4,   /* even a closed session has to wait for its end */
     WAIT_ENDS_BLOCKING =
         1 << 5, /* as the first, for blocking commands only: on one server they would be blocked */
-    WAIT_PAUSES_INPUT = 1 << 6, /* its client is read only a little further */
+    WAIT_READS_LITTLE = 1 << 6, /* memory is short, so its client is read less far ahead than usual */
 };
 
 struct wait_kind {

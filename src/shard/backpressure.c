@@ -7,13 +7,12 @@
 #define RETRY_MOST_US  2000
 #define RETRY_DIVISOR  8 /* of the time for which a queue has been full */
 
-/* COMMAND_MAY_REPLICATE stands for messages here. */
-static const uint32_t added_by[QUEUE_COUNT] = {
-    [QUEUE_WAL] = COMMAND_WRITE,
-    [QUEUE_REPLICAS] = COMMAND_WRITE | COMMAND_MAY_REPLICATE,
-    [QUEUE_FRAMES] = COMMAND_WRITE | COMMAND_MAY_REPLICATE,
-    [QUEUE_HOME_LOG] = COMMAND_WRITE | COMMAND_MAY_REPLICATE,
-    [QUEUE_EVICTION] = COMMAND_DENYOOM | COMMAND_MAY_REPLICATE,
+static const unsigned inputs_of[QUEUE_COUNT] = {
+    [QUEUE_WAL] = ADDS_CHANGES,
+    [QUEUE_REPLICAS] = ADDS_CHANGES | ADDS_MESSAGES,
+    [QUEUE_FRAMES] = ADDS_CHANGES | ADDS_MESSAGES,
+    [QUEUE_HOME_LOG] = ADDS_CHANGES | ADDS_MESSAGES,
+    [QUEUE_EVICTION] = ADDS_MEMORY | ADDS_MESSAGES,
 };
 
 void backpressure_raise(struct shard *shard, enum change_queue queue)
@@ -53,17 +52,17 @@ bool backpressure_has_waiters(const struct shard *shard)
     return shard->queue_waiters != NULL;
 }
 
-enum change_queue backpressure_find(const struct shard *shard, uint32_t flags)
+enum change_queue backpressure_find(const struct shard *shard, unsigned inputs)
 {
-    if (shard->misconf) flags &= ~(uint32_t)COMMAND_WRITE; /* writes are refused instead */
+    if (shard->misconf) inputs &= ~(unsigned)ADDS_CHANGES; /* writes are refused instead */
     for (unsigned left = shard->full_queues; left; left &= left - 1)
-        if (added_by[__builtin_ctz(left)] & flags) return (enum change_queue)__builtin_ctz(left);
+        if (inputs_of[__builtin_ctz(left)] & inputs) return (enum change_queue)__builtin_ctz(left);
     return QUEUE_COUNT;
 }
 
-bool backpressure_delay(struct shard *shard, struct session *session, uint32_t flags)
+bool backpressure_delay(struct shard *shard, struct session *session, unsigned inputs)
 {
-    const enum change_queue queue = backpressure_find(shard, flags);
+    const enum change_queue queue = backpressure_find(shard, inputs);
     if (queue == QUEUE_COUNT) return false;
     shard_wait_in(&shard->queue_waiters, session,
                   queue == QUEUE_EVICTION ? SESSION_WAITS_EVICTION : SESSION_WAITS_BACKLOG);

@@ -3,7 +3,7 @@
  * The owner of a queue reports its level in every iteration. It also reports at once when an operation has
  * filled it, since one iteration may run a long pipeline. backpressure.c says which commands each queue
  * holds up. They wait before they take locks, and their clients are read only a little further
- * (clients/input_flow.c). Reads go on.
+ * (clients/input_flow.c).
  *
  * Tests: test/blackbox/memory/backpressure_test.py, test/unit/server/service_test.c. */
 #ifndef WEFT_SHARD_BACKPRESSURE_H
@@ -20,6 +20,13 @@ enum change_queue {
     QUEUE_COUNT
 };
 
+/* What a command may add to the queues. */
+enum queue_input {
+    ADDS_CHANGES = 1 << 0,
+    ADDS_MESSAGES = 1 << 1,
+    ADDS_MEMORY = 1 << 2,
+};
+
 enum queue_level {
     QUEUE_HAS_ROOM,
     QUEUE_STOPS_CLIENTS,
@@ -32,14 +39,14 @@ void backpressure_set(struct shard *shard, enum change_queue queue, enum queue_l
 void backpressure_raise(struct shard *shard, enum change_queue queue);
 
 bool backpressure_has_waiters(const struct shard *shard);
-/* The first full queue that a command with these flags adds to, or QUEUE_COUNT. */
-enum change_queue backpressure_find(const struct shard *shard, uint32_t flags);
+/* The first full queue that takes one of these inputs, or QUEUE_COUNT. */
+enum change_queue backpressure_find(const struct shard *shard, unsigned inputs);
 /* True: there is such a queue, and the session waits for it. */
-bool backpressure_delay(struct shard *shard, struct session *session, uint32_t flags);
+bool backpressure_delay(struct shard *shard, struct session *session, unsigned inputs);
 
 static inline bool backpressure_stops_writes(const struct shard *shard)
 {
-    return backpressure_find(shard, COMMAND_WRITE) != QUEUE_COUNT;
+    return backpressure_find(shard, ADDS_CHANGES) != QUEUE_COUNT;
 }
 
 /* Work that keeps locks across iterations should go on all the same: eviction may need those partitions. */

@@ -10,8 +10,8 @@
 #include "store/mutate/carry.h"
 #include "types/limits.h"
 
-#define LINK_BYTES       (8U << 20) /* the largest margin, */
-#define LINK_PART        8          /* ... and its largest part of a claim */
+#define LINK_BYTES       (8U << 20)  /* the largest margin, */
+#define LINK_PART        8           /* ... and its largest part of a claim */
 #define LOCKED_KEYS_PART 8           /* eviction may be kept from one key in so many */
 #define UNCHECKED_BYTES  (64U << 10) /* by which a command may pass maxmemory, as any write may */
 

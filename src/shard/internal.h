@@ -188,19 +188,19 @@ struct shard {
     struct gather gather;
     /* services: sets of them (hooks.h), and what they have asked for */
     uint16_t active_services, open_sinks, dirty_sinks, early_sinks;
-    uint16_t gates;       /* that are closed */
-    uint16_t key_gates;   /* ... without those of services with `admits_local_keys` */
-    uint16_t modes;       /* enum shard_mode */
-    uint8_t full_queues;  /* a bit for each enum change_queue that stops clients */
-    bool traces;          /* the request that runs is traced (trace.h) */
+    uint16_t gates;      /* that are closed */
+    uint16_t key_gates;  /* ... without those of services with `admits_local_keys` */
+    uint16_t modes;      /* enum shard_mode */
+    uint8_t full_queues; /* a bit for each enum change_queue that stops clients */
+    bool traces;         /* the request that runs is traced (trace.h) */
     struct shard_hooked hooked;
     uint16_t state_offsets[SERVICES_MAX]; /* from the end of this struct */
     struct service_slot {                 /* a cache for service_state() */
         const struct service *service;
         void *state;
     } service_slots[SERVICE_SLOTS];
-    const char *misconf;             /* the first write_error; NULL: writes are accepted */
-    struct session *gate_waiters;    /* service.delays */
+    const char *misconf;          /* the first write_error; NULL: writes are accepted */
+    struct session *gate_waiters; /* service.delays */
     uint64_t shown;            /* SHARD_HOLDS_REPLIES: the newest epoch of the partitions unlocked so far */
     bool has_noted_read;       /* ... which the running request does not show (shown.h) */
     bool is_making_room;       /* it evicts before the running request */

@@ -1,8 +1,7 @@
 /* Stops reading from a client whose input would only pile up. TCP then slows the client down.
  *
- * That is so while its command waits for a full queue (shard/backpressure.h) or for another node. It is also
- * so when a request outgrows the memory that needs no claim (shard/claim.h): the node evicts for it before the
- * rest arrives. Other waits keep reading, to notice that the client has left.
+ * That is so while its command waits. A request that outgrows the memory which needs no claim (shard/claim.h)
+ * waits too, in a cache, so that keys are evicted before the rest of it arrives.
  *
  * Invariant: input is never paused in a wait that needs the client to read, since it may do that only once it
  * has sent everything.
@@ -14,7 +13,7 @@
 #include "session/session.h"
 #include "types/limits.h"
 
-#define INPUT_AHEAD_BYTES (LIMIT(piece_bytes) / 8)
+#define INPUT_AHEAD_BYTES (LIMIT(piece_bytes) / 8) /* with WAIT_READS_LITTLE */
 
 static inline bool input_flow_concerns(const struct session *session)
 {

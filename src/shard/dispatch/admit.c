@@ -33,19 +33,24 @@ static const char *reason_to_refuse(const struct shard *shard, uint32_t flags)
     return flags & COMMAND_DENYOOM && shard->memory_is_full && limits_memory(shard) ? out_of_memory : NULL;
 }
 
-/* A script cannot wait once it has begun. So it counts as a write and as a message unless it is declared
- * read-only, as under CLIENT PAUSE WRITE. Within MULTI its flags are known already. */
+/* A script cannot wait once it has begun, so it may add anything unless it is declared read-only. The flags of
+ * an EXEC do not tell a script from PUBLISH. */
+static unsigned find_inputs(const struct command *command, uint32_t flags)
+{
+    if (command->flags & COMMAND_READONLY || !(flags & (COMMAND_WRITE | COMMAND_MAY_REPLICATE))) return 0;
+    if (command->route == COMMAND_ROUTE_CHANNEL) return ADDS_MESSAGES;
+    if (command->route == COMMAND_ROUTE_SCRIPT || flags & COMMAND_MAY_REPLICATE)
+        return ADDS_CHANGES | ADDS_MESSAGES | ADDS_MEMORY;
+    return flags & COMMAND_DENYOOM ? ADDS_CHANGES | ADDS_MEMORY : ADDS_CHANGES;
+}
+
 static enum stage wait_for_queues(struct shard *shard, struct session *session, const struct command *command,
                                   const struct slice *argv, uint32_t flags)
 {
-    if (command->flags & COMMAND_READONLY) return STAGE_PASSED;
-    if (command->route == COMMAND_ROUTE_SCRIPT) {
-        if (!session->in_multi && !eval_command_flags(shard, session, command, argv, &flags))
-            return STAGE_WAITS;
-        if (flags & COMMAND_WRITE) flags |= COMMAND_MAY_REPLICATE;
-    }
-    if (flags & COMMAND_MAY_REPLICATE && command->route != COMMAND_ROUTE_CHANNEL) flags |= COMMAND_WRITE;
-    return backpressure_delay(shard, session, flags) ? STAGE_WAITS : STAGE_PASSED;
+    const bool lacks_script_flags =
+        command->route == COMMAND_ROUTE_SCRIPT && !(command->flags & COMMAND_READONLY) && !session->in_multi;
+    if (lacks_script_flags && !eval_command_flags(shard, session, command, argv, &flags)) return STAGE_WAITS;
+    return backpressure_delay(shard, session, find_inputs(command, flags)) ? STAGE_WAITS : STAGE_PASSED;
 }
 
 /* busy-reply-to-all. A command that needs locks gets BUSY when it waits for one (dispatch.c). */
@@ -82,6 +87,6 @@ bool dispatch_delay_write(struct shard *shard, struct session *session)
     if (shard->pause_until_us)
         shard_wait_in(&shard->pause_waiters, session, SESSION_WAITS_PAUSE);
     else
-        backpressure_delay(shard, session, COMMAND_WRITE);
+        backpressure_delay(shard, session, ADDS_CHANGES);
     return session->block != SESSION_RUNNING;
 }

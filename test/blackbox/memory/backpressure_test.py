@@ -5,6 +5,7 @@ import contextlib
 import os
 import pathlib
 import random
+import re
 import subprocess
 import sys
 
@@ -19,6 +20,7 @@ import resp  # noqa: E402
 suite = Suite('backpressure')
 LIMIT_MB = USUAL_MB // 3
 NODE = ('--maxmemory', LIMIT_MB << 20, '--save', '', '--auto-aof-rewrite-percentage', 0)
+WAL = ('--appendonly', 'yes', '--appendfsync', 'no')    # or replies would wait for a sync that is overdue
 COUNT = 60 * LIMIT_MB   # six times maxmemory
 VALUE = random.Random(1).randbytes(100000)
 WRITE = "redis.call('SET', KEYS[1], string.rep('0123456789', 10000)) return redis.call('INCR', KEYS[1] .. ':n')"
@@ -74,7 +76,7 @@ def check_stalled_disk(server, disk, commands, *more):
 @suite.test
 def all_writes_wait_for_the_wal_and_messages_do_not(t):
     disk = Disk('preload')
-    server = t.start([*NODE, '--appendonly', 'yes', '--dir', disk.path, *disk.args], env=disk.env)
+    server = t.start([*NODE, *WAL, '--dir', disk.path, *disk.args], env=disk.env)
     c = server.conn(timeout=120)
     c('FUNCTION', 'LOAD', LIBRARY)
     for commands in writes():
@@ -162,7 +164,7 @@ def so_they_do_on_a_member_that_is_still_copying(t):
 @suite.test
 def scripts_on_home_keys_wait_for_the_wal_of_the_home(t):
     disk = Disk('preload')
-    with homed(t, 1, *NODE, '--appendonly', 'yes', '--dir', disk.path, *disk.args, env=disk.env) as cluster:
+    with homed(t, 1, *NODE, *WAL, '--dir', disk.path, *disk.args, env=disk.env) as cluster:
         server = cluster.nodes[wait_home(cluster)]
         empty_wal_queue(server)
         with contextlib.ExitStack() as stall:
@@ -187,6 +189,23 @@ def a_pipeline_that_is_forwarded_does_not_pile_up(t):
 
 
 @suite.test
+def a_pipeline_does_not_pile_up_in_a_pause_or_behind_a_script(t):
+    server = t.start([*NODE, '--busy-reply-threshold', 0])
+    c, other = server.conn(), server.conn()
+    for wait, begin, end in ((b'pause', ('CLIENT', 'PAUSE', 600000, 'WRITE'), ('CLIENT', 'UNPAUSE')),
+                             (b'lock', ('EVAL', 'while true do end', 0), ('SCRIPT', 'KILL'))):
+        other.send([begin])
+        wait_until(lambda: re.search(rb'cmd=(eval|client.pause)', c('CLIENT', 'LIST')), 60, 'it has begun')
+        with flood(server, writes()[0]) as sender:
+            wait_until(lambda: b'wait=' + wait in c('CLIENT', 'LIST'), 60, 'the flood waits')
+            concurrent.futures.wait([sender], 0.3)
+            equal(c(*end), b'OK')
+        other.read()
+        other('PING')
+    check_peak(server, 'other waits', limit_mb=LIMIT_MB)
+
+
+@suite.test
 def a_client_may_send_everything_before_it_reads(t):
     with homed(t, 2) as cluster:
         c = cluster.nodes[others(cluster, wait_home(cluster))[0]].conn(timeout=120)
@@ -197,7 +216,7 @@ def a_client_may_send_everything_before_it_reads(t):
 @suite.test
 def a_flood_does_not_starve_other_clients(t):
     disk = Disk('preload')
-    server = t.start([*NODE, '--appendonly', 'yes', '--dir', disk.path, *disk.args], env=disk.env, shards=1)
+    server = t.start([*NODE, *WAL, '--dir', disk.path, *disk.args], env=disk.env, shards=1)
     c, other = server.conn(), server.conn()
     empty_wal_queue(server)
     with contextlib.ExitStack() as stall:

@@ -13,7 +13,9 @@
  *  L2 The WAL and the cluster thread get the entries in order, so a restart finds a prefix of the log.
  *  L3 `newest_index` of the store covers every operation that has ended.
  *
- * Bound: QUEUE_HOME_LOG (shard/backpressure.h). Tests: test/blackbox/home/partitions_test.py, the simulator. */
+ * Bound: QUEUE_HOME_LOG (shard/backpressure.h).
+ *
+ * Tests: test/blackbox/home/partitions_test.py, the simulator. */
 #ifndef WEFT_CLUSTER_HOME_SHARD_LOG_H
 #define WEFT_CLUSTER_HOME_SHARD_LOG_H
 
