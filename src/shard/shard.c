@@ -367,9 +367,6 @@ int64_t shard_lie_down(struct shard *shard, int64_t max_wait_us)
 /* Something that a session or a change of the number of shards waits for has perhaps come. */
 static void look_around(struct shard *shard)
 {
-    struct node_door *door = &shard->node->doors[shard->index];
-    if (LIKELY(!atomic_load_explicit(&door->knocked, memory_order_relaxed))) return;
-    atomic_exchange(&door->knocked, false);
     shard->spares_clients = false;
     if (shard->partition_waiters) take_wake(shard);
     if (shard->index == 0) console_take_in(shard);
@@ -411,9 +408,12 @@ bool shard_get_up(struct shard *shard, int64_t until_us)
     struct node_door *door = &shard->node->doors[shard->index];
     if (atomic_load_explicit(&door->sleeping, memory_order_relaxed))
         atomic_store_explicit(&door->sleeping, false, memory_order_relaxed);
+    /* Before the services begin: a knock that comes after they have looked must cause another iteration. */
+    const bool was_knocked = UNLIKELY(atomic_load_explicit(&door->knocked, memory_order_relaxed)) &&
+                             atomic_exchange(&door->knocked, false);
     read_time(shard);
     for (int i = 0; i < count; i++) take_completion(shard, &completions[i]);
-    look_around(shard);
+    if (UNLIKELY(was_knocked)) look_around(shard);
     if (UNLIKELY(mail_has_letters(shard))) pubsub_take_in(shard);
     if (!shard->alone) mail_receive(shard);
     HOOKS_CALL(shard, before_commands, shard);

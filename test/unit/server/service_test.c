@@ -24,6 +24,7 @@ enum traced { TRACE_LIFE, TRACE_LOOP, TRACE_TICKS, TRACE_SINKS };
 struct fake_state {
     char name;
     int iterations;
+    bool knocks;             /* at its shard, in `begin` */
     int buffered, set_aside; /* records of the running operation, and of the suspended one */
     const struct session_unit *suspended;
     const char *refusal, *write_error;
@@ -166,6 +167,7 @@ static const char *fake_refuse(const struct shard *shard, enum fake fake, uint32
     }                                                                                                        \
     static void begin_##fake(struct shard *shard)                                                            \
     {                                                                                                        \
+        if (state_of(shard, fake)->knocks) node_knock_at(shard_node(shard), shard_index(shard));             \
         state_of(shard, fake)->iterations++;                                                                 \
         note(TRACE_LOOP, "%c:begin", state_of(shard, fake)->name);                                           \
     }                                                                                                        \
@@ -349,6 +351,19 @@ static void the_earliest_active_deadline_ends_the_sleep(void **state)
     state_of(shard, A)->due_us = SERVICE_AT_ONCE;
     assert_int_equal(shard_lie_down(shard, 100000), now_us);
     state_of(shard, A)->due_us = state_of(shard, C)->due_us = INT64_MAX;
+}
+
+static void a_knock_after_a_service_has_looked_causes_another_iteration(void **state)
+{
+    struct shard *shard = shard_at(0);
+    script_node_wait(&sn, 10000);
+    service_set_active(shard, &fakes[A], true);
+    state_of(shard, A)->knocks = true;
+    iterate(shard);
+    state_of(shard, A)->knocks = false;
+    assert_int_equal(shard_lie_down(shard, 100000), shard_monotonic_us(shard));
+    iterate(shard);
+    assert_true(shard_lie_down(shard, 100000) > shard_monotonic_us(shard));
 }
 
 static void activation_everywhere_reaches_later_shards(void **state)
@@ -613,6 +628,7 @@ int main(void)
         TEST(hooks_run_in_order, one_shard),
         TEST(replication_gets_as_much_time_as_slow_commands, one_shard),
         TEST(the_earliest_active_deadline_ends_the_sleep, one_shard),
+        TEST(a_knock_after_a_service_has_looked_causes_another_iteration, one_shard),
         TEST(activation_everywhere_reaches_later_shards, two_shards),
         TEST(records_pass_open_sinks_from_last_to_first, one_shard),
         TEST(clean_sinks_are_not_committed, one_shard),

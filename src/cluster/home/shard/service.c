@@ -119,12 +119,20 @@ static enum service_reply judge(const struct home_shard *own, struct home_shown 
     return may_come ? SERVICE_REPLY_WAITS : SERVICE_REPLY_IS_LOST;
 }
 
+/* Before it looks at the commits. The cluster thread takes the request back when it wakes the shard, which
+ * may have seen that commit already. So a shard that still waits asks again in each iteration. */
+static void ask_for_wake(const struct home_shard *own)
+{
+    const uint64_t bit = UINT64_C(1) << shard_index(own->shard);
+    if (!(atomic_load(&own->shared->reply_waiters) & bit)) atomic_fetch_or(&own->shared->reply_waiters, bit);
+}
+
 void home_await_commit(struct shard *shard)
 {
     struct home_shard *own = home_state(shard);
     if (own->holds_replies) return;
     own->holds_replies = true;
-    atomic_fetch_or(&own->shared->reply_waiters, UINT64_C(1) << shard_index(shard));
+    ask_for_wake(own);
 }
 
 static enum service_reply check_reply(struct shard *shard, struct session *session)
@@ -286,6 +294,7 @@ static void begin(struct shard *shard)
     }
     backpressure_set(shard, QUEUE_HOME_LOG, home_log_is_full(own) ? QUEUE_STOPS_CLIENTS : QUEUE_HAS_ROOM);
     if (LIKELY(!term && !own->holds_replies)) return;
+    if (own->holds_replies && atomic_load(&shared->commit_round) == own->commit_round) ask_for_wake(own);
     const uint32_t round = atomic_load(&shared->commit_round);
     if (own->holds_replies && (round != own->commit_round || own->stop_us)) {
         own->holds_replies = false;
