@@ -36,8 +36,8 @@ void input_flow_regulate(struct session *session)
 
 /* ---- room for a large request ---- */
 
-/* The input buffer is at most about twice what has arrived, so an announced length alone evicts nothing. Where
- * the policy may run out of keys, a claim could cause OOM errors. */
+/* The input buffer is at most about twice what has arrived, so an announced length alone evicts nothing.
+ * Where the policy may run out of keys, a claim could cause OOM errors. */
 static void wait_for_room(struct shard *shard, struct session *session)
 {
     const int64_t uncounted = (int64_t)session->tail_capacity - (int64_t)session->weight;
