@@ -191,7 +191,7 @@ void loader_verify_end(struct loader *loader);
 
 /* ---- write.c: atomic operations of a standalone server, or of the home of all keys ---- */
 
-/* Locks all partitions. False: try again later, as `waits_for` says. */
+/* Locks and opens all partitions. False: try again later, as `waits_for` says. */
 bool loader_lock(struct loader *loader);
 /* The operation includes `record`, unless that is NULL. Its revision is set here. */
 void loader_unlock(struct loader *loader, struct load_record *record);

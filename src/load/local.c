@@ -48,7 +48,7 @@ static struct partition *find_partition(void *context, unsigned id)
 {
     const struct loader *loader = context;
     struct partition *const *partitions = shard_node(loader->shard)->partitions;
-    return partitions[id]->sibling ? keyspace_open(partitions, partitions[id]->sibling) : partitions[id];
+    return partitions[id]->sibling ? partitions[id]->sibling : partitions[id];
 }
 
 enum loader_pace loader_flush(struct loader *loader, bool removes_keys)

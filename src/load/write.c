@@ -25,6 +25,9 @@ bool loader_lock(struct loader *loader)
     if (!loader->waits_for && !take_everything(loader->shard)) loader->waits_for = "running commands";
     if (loader->waits_for) return false;
     take_use(loader->shard, &all);
+    struct partition *const *partitions = shard_node(loader->shard)->partitions;
+    /* The reader may be in the middle of a key, and another shard may have opened its partition since. */
+    KEYSPACE_EACH(partition, partitions) keyspace_open(partitions, partition);
     return true;
 }
 

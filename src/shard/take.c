@@ -20,6 +20,15 @@ static uint64_t waiters_of(uint64_t word)
     return word >> WAITERS_AT | word >> WAITERS_AT << WAITERS;
 }
 
+/* Debug builds also close the sibling, so that a missing keyspace_open() fails at once. */
+static inline void clear_holder(struct partition *partition)
+{
+    partition->env = NULL;
+#ifdef WEFT_DEBUG
+    if (partition->sibling) partition->sibling->env = NULL;
+#endif
+}
+
 uint64_t take_release(struct shard *shard, struct partition *partition)
 {
     uint64_t was;
@@ -31,7 +40,7 @@ uint64_t take_release(struct shard *shard, struct partition *partition)
         atomic_store_explicit(&partition->holder, 0, memory_order_relaxed);
     } else {
         NODE_POINT(shard, NODE_LEAVES);
-        partition->env = NULL;
+        clear_holder(partition);
         was = atomic_exchange(&partition->holder, 0);
     }
     if (MUTANT(unit_ends_late)) {
@@ -348,7 +357,7 @@ void take_end_exclusive(struct shard *shard, const struct bitmap256 *used)
         DCHECK(!partition_is_cut(partition));
         take_settle(shard, partition);
         take_account(shard, partition);
-        partition->env = NULL;
+        clear_holder(partition);
     }
     leave_exclusive(shard);
 }

@@ -29,7 +29,7 @@ static struct partition *find_partition(void *context, unsigned id)
 {
     const struct loader_member *member = context;
     struct partition *const *partitions = shard_node(member->shard)->partitions;
-    return member->writer.is_home_key ? keyspace_open(partitions, partitions[id]->sibling) : partitions[id];
+    return member->writer.is_home_key ? partitions[id]->sibling : partitions[id];
 }
 
 bool members_lock(struct loader *loader)

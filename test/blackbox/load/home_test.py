@@ -29,6 +29,18 @@ def expect_small(cluster):
 
 
 @suite.test
+def values_that_take_several_iterations_reach_the_followers(t):
+    """The load releases its locks in the middle of each value, and other shards may take them."""
+    value = os.urandom(1 << 20)
+    with Cluster(t, 3, CONSISTENT) as cluster:
+        home = wait_home(cluster)
+        load(cluster.nodes[home].conn(), rdb_file(rdb_strings(8, value)))
+        end(cluster.nodes[home], True)
+        follower = cluster.nodes[others(cluster, home)[0]]
+        true(all(insist(follower, 'GET', 'new:%d' % i) == value for i in range(8)), 'it has all values')
+
+
+@suite.test
 def a_load_through_a_follower_needs_only_a_majority(t):
     with Cluster(t, 3, CONSISTENT) as cluster:
         home = wait_home(cluster)
