@@ -62,6 +62,15 @@ void spilled_add(struct log_epochs *epochs, struct log_chunks *operation, struct
     count_memory(epochs, spilled);
 }
 
+bool spilled_is_behind(struct log_epochs *epochs, const struct log_chunks *operation)
+{
+    struct spilled *spilled = operation->first != operation->last ? operation->last->previous->spilled : NULL;
+    if (!spilled) return false;
+    spill_collect(&spilled->spill);
+    count_memory(epochs, spilled);
+    return spill_is_behind(&spilled->spill);
+}
+
 enum spill_result spilled_load(struct log_epochs *epochs, struct log_chunks *list)
 {
     struct log_chunk *head = list->first;

@@ -4,7 +4,7 @@
  *                         ▼       ▼
  *                      | records | records | ... |                one spill for the operation
  *
- * Neither the shard nor the WAL thread waits for the disk. While it is slow or full, the records stay in the
+ * Neither the shard nor the WAL thread blocks on the disk. While it is slow or full, the records stay in the
  * spill's memory. Tests: test/unit/persist/spilled_test.c. */
 #ifndef WEFT_RECORD_SPILLED_H
 #define WEFT_RECORD_SPILLED_H
@@ -16,6 +16,8 @@
  * that. If memory runs out, spilled_load() fails later. */
 void spilled_add(struct log_epochs *epochs, struct log_chunks *operation, struct io *io,
                  const char *directory);
+/* Of an operation that has not ended: should it wait for its file, if it can? */
+bool spilled_is_behind(struct log_epochs *epochs, const struct log_chunks *operation);
 /* Replaces the first of the list, which is a head, by its chunk. After SPILL_WAITS, call it again soon. */
 enum spill_result spilled_load(struct log_epochs *epochs, struct log_chunks *list);
 void spilled_release(struct log_epochs *epochs, struct spilled *spilled); /* a head is freed */

@@ -90,6 +90,7 @@ void sinks_commit(struct shard *shard); /* some are dirty; all that has changed 
 /* The operation pauses and lets others run: an EXEC that asks all shards, or a long script. */
 void sinks_suspend(struct shard *shard, struct session_unit *unit);
 void sinks_resume(struct shard *shard, struct session_unit *unit);
+bool sinks_are_behind(struct shard *shard); /* the running operation should pause, if it can */
 /* The node stops in the middle of the operation. No sink is to pass on a part of it. */
 void sinks_abandon(struct shard *shard);
 

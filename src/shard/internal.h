@@ -321,8 +321,9 @@ const struct command *eval_command(const struct shard *shard); /* EVAL or its si
 struct bitmap256 eval_touched(const struct shard *shard);
 /* Goes on with the script of a client that has gone, outside of EXEC; see exec_finish. */
 bool eval_finish(struct shard *shard, struct session *session);
-void eval_step(struct shard *shard);   /* once per turn, after the first script */
-void eval_forget(struct shard *shard); /* what SCRIPT FLUSH has emptied */
+void eval_step(struct shard *shard);              /* once per turn, after the first script */
+bool eval_awaits_disk(const struct shard *shard); /* nothing wakes the shard for that, so it polls */
+void eval_forget(struct shard *shard);            /* what SCRIPT FLUSH has emptied */
 void eval_free(struct shard *shard);
 /* Brings the counts of functions up to date, if their sources have changed and all partitions are free. */
 void functions_refresh(struct shard *shard);

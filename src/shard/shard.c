@@ -335,7 +335,7 @@ static int64_t deadline(const struct shard *shard, int64_t max_wait_us)
         return now;
     int64_t at = sooner(sooner(shard->next_cron_us, shard->census_at_us), next_expiry_us(shard));
     if (shard->pause_until_us) at = sooner(at, shard->pause_until_us);
-    if (UNLIKELY(shard->disk_waiters != NULL)) at = sooner(at, now + DISK_WAIT_POLL_US);
+    if (UNLIKELY(shard->disk_waiters || eval_awaits_disk(shard))) at = sooner(at, now + DISK_WAIT_POLL_US);
     if (UNLIKELY(shard->queue_waiters != NULL)) at = sooner(at, backpressure_poll_us(shard));
     for (unsigned left = shard->hooked.due_us; left; left &= left - 1)
         at = sooner(at, hooks_first(shard, left)->due_us(shard));

@@ -149,6 +149,15 @@ void sinks_resume(struct shard *shard, struct session_unit *unit)
     }
 }
 
+bool sinks_are_behind(struct shard *shard)
+{
+    for (unsigned left = shard->dirty_sinks; left; left &= left - 1) {
+        const struct change_sink *sink = sink_at(shard, first_place(left));
+        if (sink->is_behind && sink->is_behind(hooks_state(shard, first_place(left)))) return true;
+    }
+    return false;
+}
+
 void sinks_abandon(struct shard *shard)
 {
     if (shard->dirty_sinks) atomic_store(&shard->node->units_are_void, true);

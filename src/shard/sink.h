@@ -24,6 +24,8 @@ struct change_sink {
     void (*suspend)(struct shard *shard, void *state, struct session_unit *unit);
     /* Takes back what `suspend` has put into `unit`, if anything, even if closed. True: it is dirty again. */
     bool (*resume)(struct shard *shard, void *state, struct session_unit *unit);
+    /* Optional, on a dirty sink: has the operation added more than the sink could put away so far? */
+    bool (*is_behind)(void *state);
 };
 
 /* A closed sink gets no records, but still a commit if it is dirty. If all are closed, none are built. */

@@ -86,7 +86,7 @@ static bool queue_exceeds(const struct shard *shard, int64_t bytes)
     return all - open_chunks * (int64_t)(sizeof(struct log_chunk) + LOG_CHUNK_BYTES) > bytes;
 }
 
-/* The running operation cannot wait, so what it adds beyond that limit goes to a temporary file. */
+/* The WAL takes only whole operations, so what one adds beyond that limit goes to a temporary file. */
 static __attribute__((noinline)) void keep_bound(struct shard *shard, struct persist_shard *own)
 {
     char directory[LOG_PATH_MAX];
@@ -261,6 +261,12 @@ static bool resume(struct shard *shard, void *state, struct session_unit *unit)
     unit->first = unit->last = NULL;
     unit->changed = (struct bitmap256){0};
     return true;
+}
+
+static bool is_behind(void *state)
+{
+    const struct persist_shard *own = state;
+    return spilled_is_behind(&own->node->log->epochs, &own->lane->open);
 }
 
 struct bitmap256 persist_uncommitted(const struct shard *shard)
@@ -695,7 +701,7 @@ static int64_t due_us(const struct shard *shard)
 }
 
 static const struct change_sink wal_sink = {
-    .record = take_record, .commit = commit, .suspend = suspend, .resume = resume};
+    .record = take_record, .commit = commit, .suspend = suspend, .resume = resume, .is_behind = is_behind};
 
 const struct service persist_service = {
     .state_bytes = sizeof(struct persist_shard),

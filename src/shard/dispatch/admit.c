@@ -33,7 +33,7 @@ static const char *reason_to_refuse(const struct shard *shard, uint32_t flags)
     return flags & COMMAND_DENYOOM && shard->memory_is_full && limits_memory(shard) ? out_of_memory : NULL;
 }
 
-/* A script cannot wait once it has begun, so it may add anything unless it is declared read-only. The flags
+/* A running script cannot wait for a queue, so it may add anything unless it is declared read-only. The flags
  * of an EXEC do not tell a script from PUBLISH. */
 static unsigned find_inputs(const struct command *command, uint32_t flags)
 {

@@ -78,7 +78,10 @@ void eval_look(void *context)
     int64_t took_us = io_monotonic_us(shard->io) - eval->slice_us;
     if (++eval->looks < LIMIT(script_looks) && took_us < EVAL_SLICE_US) return;
     MARK("eval.gives_way");
-    eval_stand_still(shard, SESSION_WAITS_SCRIPT);
+    do {
+        eval->awaits_disk = sinks_are_behind(shard);
+        eval_stand_still(shard, SESSION_WAITS_SCRIPT);
+    } while (eval->awaits_disk);
 }
 
 /* Before its first write a script can be killed; after it, never. */
@@ -196,7 +199,7 @@ static bool begin(struct shard *shard, struct session *session, const struct com
     eval->ctx.reply = &session->out;
     eval->touched = (struct bitmap256){0};
     eval->memory_is_full = shard->config.maxmemory_bytes && shard->memory_is_full;
-    eval->wrote = eval->has_paused = false;
+    eval->wrote = eval->has_paused = eval->awaits_disk = false;
     eval->looks = 0;
     eval->now_us = shard->now_us;
     shard->script_told_us = 0;
@@ -301,7 +304,7 @@ static void suspend(struct shard *shard, struct session *session)
     shard->env.has_effects = false;
     if (UNLIKELY(shard->unsent != NULL)) pubsub_send(shard);
     session->block = eval->block;
-    shard->script_waits = eval->block == SESSION_WAITS_SCRIPT;
+    shard->script_waits = eval->block == SESSION_WAITS_SCRIPT && !eval->awaits_disk;
 }
 
 static void resume(struct shard *shard)
@@ -360,6 +363,11 @@ const struct command *eval_command(const struct shard *shard)
 int64_t eval_began_us(const struct shard *shard)
 {
     return shard->eval && shard->eval->session ? shard->eval->began_us : 0;
+}
+
+bool eval_awaits_disk(const struct shard *shard)
+{
+    return shard->eval && shard->eval->session && shard->eval->awaits_disk;
 }
 
 bool eval_is_under_way(const struct shard *shard, const struct session *session)

@@ -11,10 +11,11 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster  # noqa: E402
-from disk import Disk  # noqa: E402
+from disk import Disk, scratch_files  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, others, wait_home  # noqa: E402
 from peaks import LIMIT_MB as USUAL_MB, check_peak  # noqa: E402
+from queries import fails  # noqa: E402
 import resp  # noqa: E402
 
 suite = Suite('backpressure')
@@ -83,6 +84,34 @@ def all_writes_wait_for_the_wal_and_messages_do_not(t):
         empty_wal_queue(server)
         check_stalled_disk(server, disk, commands, *MESSAGES)
     equal(c('GET', 'k:n'), b'%d' % (4 * COUNT))
+
+
+def check_large_script(server, disk, backlog_mb=0):
+    script = "for i = 1, tonumber(ARGV[1]) do redis.call('SET', KEYS[1], i .. ARGV[2]) end return 1"
+    with server.conn(timeout=120) as c:
+        with disk.stalled():
+            c.send([('EVAL', script, 1, 'k', COUNT, VALUE)])
+            wait_until(lambda: scratch_files(server), 60, 'it writes a temporary file')
+            fails(server.conn().call('GET', 'k'), 'BUSY')
+        equal(c.read(), (':', 1))
+        equal(list(c('WAITAOF', 1, 0, 0)), [1, 0])
+        true(c('GET', 'k') == b'%d%s' % (COUNT, VALUE), 'the last value')
+    check_peak(server, 'one script', backlog_mb, LIMIT_MB)
+
+
+@suite.test
+def a_large_script_waits_for_its_temporary_file(t):
+    args = [*NODE, '--appendonly', 'yes', '--busy-reply-threshold', 1000]
+    disk = Disk('preload')
+    check_large_script(t.start([*args, '--dir', disk.path, *disk.args], env=disk.env), disk)
+    disk = Disk('preload')
+
+    def prepare(node, server):
+        server.env = disk.env if node == 1 else {}
+    with Cluster(t, 2, args, each=lambda node: ['--dir', disk.path, *disk.args] if node == 1 else [],
+                 prepare=prepare) as cluster:
+        cluster.settle()
+        check_large_script(cluster.nodes[1], disk, min(256, LIMIT_MB // 4))
 
 
 @suite.test
