@@ -219,7 +219,8 @@ def a_split_makes_no_spare_copies_that_do_not_fit(t):
 
         def fill_up():
             """One reading may include buffers that are about to be freed."""
-            used = int(cluster.nodes[1].info()['used_memory'])
+            memory = cluster.nodes[1].info('memory')
+            used = int(memory['used_memory']) - int(memory['mem_not_counted_for_evict'])
             cluster.call(1, 'CONFIG', 'SET', 'maxmemory', int(used / 0.93))
             return number(cluster, 1, 'partitions_assigned') == regular
         wait_until(fill_up, 60, 'it has declined them', 0.5)
