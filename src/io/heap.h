@@ -17,4 +17,7 @@ const char *io_heap_discard(const char *from, const char *to);
 /* Like memcpy(), but discards a long source on the way. */
 void io_heap_move(char *to, const char *from, size_t len);
 
+/* Pages of slabs that were given back (io/world.h), and are resident until a helper thread has run. */
+int64_t io_memory_waiting_bytes(void);
+
 #endif

@@ -13,6 +13,7 @@ static const unsigned inputs_of[QUEUE_COUNT] = {
     [QUEUE_FRAMES] = ADDS_CHANGES | ADDS_MESSAGES,
     [QUEUE_HOME_LOG] = ADDS_CHANGES | ADDS_MESSAGES,
     [QUEUE_EVICTION] = ADDS_MEMORY | ADDS_MESSAGES,
+    [QUEUE_PAGES] = ADDS_MEMORY,
 };
 
 void backpressure_raise(struct shard *shard, enum change_queue queue)

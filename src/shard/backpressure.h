@@ -17,6 +17,7 @@ enum change_queue {
     QUEUE_FRAMES,   /* a member's changes and messages, until the cluster thread has made frames of them */
     QUEUE_HOME_LOG, /* the home's entries, until that thread has taken them */
     QUEUE_EVICTION, /* memory above maxmemory */
+    QUEUE_PAGES,    /* freed pages, until the helper thread has returned them to the kernel */
     QUEUE_COUNT
 };
 

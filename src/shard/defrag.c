@@ -6,10 +6,14 @@
  * proportion to what has become unused since the last one. That is counted in objects and not in time, so it
  * also holds on a machine that is short of CPU time.
  *
- * Tests: test/blackbox/memory/eviction_test.py. */
+ * It fills new pages, so it pauses while many of those that it has emptied are still resident. The work that
+ * is delayed by this holds up writes (memory.c).
+ *
+ * Tests: test/blackbox/memory/eviction_test.py, backpressure_test.py. */
 #include "shard/internal.h"
 
 #include "base/shares.h"
+#include "io/heap.h"
 #include "shard/take.h"
 
 #define LOOK_US       5000       /* between two sums, while the slabs are within the allowance */
@@ -18,6 +22,12 @@
 #define WORK_MIN      512U       /* reduces a surplus that no longer grows */
 #define WORK_MAX      (1U << 17) /* for a shard that has slept while the surplus grew */
 #define STEP_WORK     128U       /* objects for which a partition is locked at a time */
+#define WAITING_MAX   (4 << 20)  /* bytes on their way back to the kernel */
+
+bool defrag_must_pause(void)
+{
+    return io_memory_waiting_bytes() > WAITING_MAX;
+}
 
 static uint64_t sum_unused(const struct shard *shard)
 {
@@ -38,15 +48,18 @@ static bool step(struct shard *shard, struct partition *partition)
     return has_more;
 }
 
-static void compact(struct shard *shard, uint64_t work)
+/* False: it has had to pause. */
+static bool compact(struct shard *shard, uint64_t work)
 {
     struct shard_defrag *own = &shard->defrag;
     const unsigned count = keyspace_count(shard->node->partitions);
     for (uint64_t done = 0, finished = 0; done < work && finished < count; done += STEP_WORK) {
+        if (defrag_must_pause()) return false;
         if (step(shard, keyspace_at(shard->node->partitions, own->cursor % count))) continue;
         own->cursor++;
         finished++;
     }
+    return true;
 }
 
 void defrag_step(struct shard *shard)
@@ -57,6 +70,7 @@ void defrag_step(struct shard *shard)
     const uint64_t unused = sum_unused(shard);
     const uint64_t growth = unused > own->unused_bytes ? unused - own->unused_bytes : 0;
     own->unused_bytes = unused;
+    own->delayed_bytes = 0;
     if (unused <= allowed) {
         own->look_us = shard->now_monotonic_us + LOOK_US;
         return;
@@ -64,6 +78,10 @@ void defrag_step(struct shard *shard)
     const uint64_t for_growth = growth / GROWTH_BYTES;
     const uint64_t for_surplus = (unused - allowed) / SURPLUS_BYTES;
     const uint64_t work = WORK_MIN + (for_growth < for_surplus ? for_growth : for_surplus);
-    compact(shard, work < WORK_MAX ? work : WORK_MAX);
-    own->unused_bytes = sum_unused(shard);
+    if (compact(shard, work < WORK_MAX ? work : WORK_MAX)) {
+        own->unused_bytes = sum_unused(shard);
+        return;
+    }
+    own->unused_bytes = unused - growth; /* so that the work is made up for */
+    own->delayed_bytes = unused - allowed;
 }

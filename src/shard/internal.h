@@ -164,6 +164,7 @@ struct shard {
         int64_t look_us;
         uint64_t unused_bytes; /* of all slabs, as it has last seen them */
         unsigned cursor;
+        uint64_t delayed_bytes; /* unused beyond the allowance, while it has to pause */
     } defrag;
     uint64_t spent_at;           /* what memory.c found nothing to evict at */
     uint64_t arrivals;           /* times that a service has changed data without a command */
@@ -569,6 +570,7 @@ void memory_tell_deadlines(struct shard *shard);           /* to those who keep 
 
 /* ---- defrag.c ---- */
 void defrag_step(struct shard *shard); /* at the end of each iteration, while there is a maxmemory */
+bool defrag_must_pause(void);
 
 /* ---- listen.c ---- */
 enum shard_door_kind listen_door_kind(const struct shard *shard, const void *accept_user);

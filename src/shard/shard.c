@@ -384,6 +384,7 @@ static void keep_house(struct shard *shard)
     if (UNLIKELY(shard->input_claim.needed_bytes)) input_flow_step(shard);
     memory_tell_deadlines(shard);
     if (loads) backpressure_set(shard, QUEUE_EVICTION, QUEUE_HAS_ROOM);
+    if (loads) backpressure_set(shard, QUEUE_PAGES, QUEUE_HAS_ROOM);
     if (!loads) memory_turn(shard); /* last: it tells what has changed */
 }
 

@@ -10,13 +10,14 @@
  *                          lap + JOBS    done, and free for the next lap
  *
  * The helper looks every millisecond while there is something to do, less and less often up to NAP_MAX_MS
- * while there is not. Producers wake it only when HURRY_BYTES are waiting: defragmentation fills new pages so
- * fast that one long nap would take the process beyond its bound on memory.
+ * while there is not. Producers wake it only when HURRY_BYTES are waiting. Pages are resident until it
+ * has run, so writes and defragmentation pause while too many are waiting (io_memory_waiting_bytes).
  *
  * Without the helper (simulator, unit tests) pages go back at once. Tests: test/unit/io/io_process_test.c,
  * test/blackbox/memory/address_space_test.py. */
 #include "io/world.h"
 #include "base/check.h"
+#include "io/heap.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -49,6 +50,7 @@ static struct {
     atomic_bool stops;
     _Alignas(64) _Atomic uint32_t tail; /* places given to producers */
     _Atomic size_t new_bytes;           /* to give back, since the helper last looked */
+    _Atomic int64_t waiting_bytes;      /* to give back, in all */
     _Alignas(64) _Atomic uint32_t done; /* jobs */
     struct job jobs[JOBS];
 } helper;
@@ -164,6 +166,7 @@ static bool submit(enum advice advice, void *ptr, size_t len, uint32_t *ticket)
                                                        memory_order_relaxed))
             break;
     }
+    if (advice == GIVE_BACK) atomic_fetch_add(&helper.waiting_bytes, (int64_t)len);
     job->advice = advice;
     job->ptr = ptr;
     job->len = len;
@@ -180,6 +183,7 @@ static bool work(void)
         struct job *job = &helper.jobs[at % JOBS];
         if (atomic_load_explicit(&job->turn, memory_order_acquire) != lap_of(at) + 1) return at != first;
         run(job->advice, job->ptr, job->len);
+        if (job->advice == GIVE_BACK) atomic_fetch_sub(&helper.waiting_bytes, (int64_t)job->len);
         atomic_store_explicit(&job->turn, lap_of(at) + JOBS, memory_order_release);
         atomic_store_explicit(&helper.done, at + 1, memory_order_release);
     }
@@ -239,6 +243,11 @@ bool io_memory_decommit(void *ptr, size_t len, uint32_t *ticket)
 bool io_memory_is_back(uint32_t ticket)
 {
     return (int32_t)(atomic_load_explicit(&helper.done, memory_order_acquire) - ticket) >= 0;
+}
+
+int64_t io_memory_waiting_bytes(void)
+{
+    return atomic_load_explicit(&helper.waiting_bytes, memory_order_relaxed);
 }
 
 bool io_memory_huge(void *ptr, size_t len, bool on)

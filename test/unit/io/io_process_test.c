@@ -1,6 +1,7 @@
 /* The process functions of io/world.h, and the choice of a backend. */
 #include "test/unit/support/child.h"
 #include "test/unit/support/io_suite.h"
+#include "io/heap.h"
 #include "io/uring/uring.h"
 #include "io/usage.h"
 
@@ -130,6 +131,7 @@ static void a_helper_gives_pages_back(void **state)
         assert_true(taken < 10000000);
         for (int i = 0; i < GIVERS; i++) io_memory_unreserve(givers[i].pages, len);
         assert_true(io_memory_is_back(ticket));
+        assert_int_equal(io_memory_waiting_bytes(), 0);
         io_memory_helper_stop();
     }
 }
