@@ -70,7 +70,7 @@ void defrag_step(struct shard *shard)
     const uint64_t unused = sum_unused(shard);
     const uint64_t growth = unused > own->unused_bytes ? unused - own->unused_bytes : 0;
     own->unused_bytes = unused;
-    own->delayed_bytes = 0;
+    own->delayed_pages = 0;
     if (unused <= allowed) {
         own->look_us = shard->now_monotonic_us + LOOK_US;
         return;
@@ -83,5 +83,5 @@ void defrag_step(struct shard *shard)
         return;
     }
     own->unused_bytes = unused - growth; /* so that the work is made up for */
-    own->delayed_bytes = unused - allowed;
+    own->delayed_pages = (uint32_t)((unused - allowed) / SLAB_PAGE_BYTES);
 }

@@ -164,7 +164,7 @@ struct shard {
         int64_t look_us;
         uint64_t unused_bytes; /* of all slabs, as it has last seen them */
         unsigned cursor;
-        uint64_t delayed_bytes; /* unused beyond the allowance, while it has to pause */
+        uint32_t delayed_pages; /* unused beyond the allowance, while it has to pause */
     } defrag;
     uint64_t spent_at;           /* what memory.c found nothing to evict at */
     uint64_t arrivals;           /* times that a service has changed data without a command */

@@ -292,7 +292,8 @@ static bool pages_fall_behind(const struct shard *shard)
     if (!claim_is_bounded(shard)) return false;
     const uint64_t allowed =
         headroom_free_bytes(shard) + share_bytes(SHARE_FREED_PAGES, shard->config.maxmemory_bytes);
-    return (uint64_t)io_memory_waiting_bytes() + shard->defrag.delayed_bytes > allowed;
+    const uint64_t delayed = (uint64_t)shard->defrag.delayed_pages * SLAB_PAGE_BYTES;
+    return (uint64_t)io_memory_waiting_bytes() + delayed > allowed;
 }
 
 static void set_level(struct shard *shard, int64_t bytes)
