@@ -79,11 +79,22 @@ static int mark(int fd, off_t from, off_t end)
     return 0;
 }
 
+static void begin_stall_if_due(int fd, const char *stalled)
+{
+    char path[PATH_BYTES], target[PATH_BYTES] = {0};
+    snprintf(path, sizeof path, "/proc/self/fd/%d", fd);
+    const char *slash = readlink(path, target, sizeof target - 1) > 0 ? strrchr(target, '/') : NULL;
+    if (!slash) return;
+    const int len = snprintf(path, sizeof path, "%s/stall-%.*s", root, (int)strcspn(slash + 1, "."), slash + 1);
+    if (len < (int)sizeof path && access(path, F_OK) == 0) rename(path, stalled);
+}
+
 int disk_wrote(int fd, off_t from, off_t end)
 {
     if (!is_here(fd)) return 0;
     char stalled[PATH_BYTES];
     snprintf(stalled, sizeof stalled, "%s/stalled", root);
+    begin_stall_if_due(fd, stalled);
     while (access(stalled, F_OK) == 0) usleep(SYNC_US);
     struct stat st;
     if (fstat(fd, &st) == 0 && st.st_nlink == 0) return 0; /* a file without a name never comes back */

@@ -6,6 +6,7 @@
  *   FOLDER/names/INO   what was in a folder of now at its last sync: lines "f INO NAME", "d INO NAME"
  *   FOLDER/held/INO    a second name of each file that was written, so that its number is not used again
  *   FOLDER/stalled     no write ends while this exists
+ *   FOLDER/stall-NAME  becomes `stalled` with the first write to a file NAME or NAME.*
  *
  * Two ways lead here: a file system over FUSE (fuse.c), and, where none can be mounted, a library that stands
  * between a program and the C library (preload.c). Any thread. 0, or -1 and errno. */

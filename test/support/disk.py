@@ -97,14 +97,18 @@ class Disk:
         return any(text in content(os.path.join(folder, name)) for name in os.listdir(folder))
 
     @contextlib.contextmanager
-    def stalled(self):
-        """No write ends during the block."""
-        path = os.path.join(self.folder, 'stalled')
+    def stalled(self, first_file=None):
+        """No write ends during the block. With `first_file`, that begins with the first write to this file."""
+        stalled = os.path.join(self.folder, 'stalled')
+        path = os.path.join(self.folder, 'stall-' + first_file) if first_file else stalled
         os.mkdir(path)
         try:
             yield
         finally:
-            os.rmdir(path)
+            try:
+                os.rmdir(path)
+            except FileNotFoundError:
+                os.rmdir(stalled)
 
     def cut_power(self, luck=0.0):
         """Whoever uses it has ended."""

@@ -260,7 +260,7 @@ def a_member_replicates_while_it_stores_the_id_of_a_merge(t):
     second = start_member(t, 2, *QUICK, *named, seeds=[first.cluster_port])
     c, peer, own_id, other_id = first.conn(), second.conn(), field(first, 'id'), field(other, 'id')
     wait_for(lambda: meet() and field(first, 'split'), '1')
-    with disk.stalled():
+    with disk.stalled('timeline'):      # the ID would queue behind a stalled write of another file
         c('CLUSTER', 'MERGE', other_id)
         wait_until(lambda: list(pathlib.Path(disk.path).glob('*/*timeline?*')), 60, 'the ID is being written')
         for step in range(20):
