@@ -337,6 +337,7 @@ struct cluster_host {
     void (*say)(void *context, enum config_log level, const char *sentence);
     void (*set_extent)(void *context, bool is_share); /* does this node lack some of the cluster's keys? */
     int64_t (*used_bytes)(void *context);             /* that count towards maxmemory */
+    int64_t (*room_bytes)(void *context);             /* resident_room_bytes() */
     bool (*is_loading)(void *context);                /* a LOAD keeps clients out. Any thread */
     uint64_t (*partition_bytes)(void *context, unsigned partition); /* about now, and without home keys */
     /* Makes all ended operations as durable as this node keeps anything. Returns a ticket to look at. */

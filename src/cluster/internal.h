@@ -308,9 +308,7 @@ struct cluster_thread {
     /* frames */
     struct replog *logs[ORIGINS_MAX], *all_logs, *own;
     size_t log_bytes, unapplied_bytes;
-    size_t log_peak_bytes; /* since memory was last returned to the system */
-    int64_t log_needed_us; /* when most of that was last in use */
-    int64_t crowded_us;    /* since when too much has been unapplied; 0: it is not */
+    int64_t crowded_us; /* since when too much has been unapplied; 0: it is not */
     int64_t dropped_us;
     uint64_t cutting;             /* the epoch that is being taken; 0: none */
     int64_t cut_us, interval_us;  /* the time of its last frame, and the time between two */

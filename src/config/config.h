@@ -23,6 +23,7 @@
 #include <stdint.h>
 #include <stdbool.h>
 
+#include "base/shares.h"
 #include "base/slice.h"
 
 /* What an append to a text does when malloc fails. */
@@ -478,6 +479,12 @@ static inline const struct config_text *config_availability_zone(const struct co
 {
     const bool takes_default = !config->availability_zone.len && config->cluster_site.len;
     return takes_default ? &config->cluster_zone : &config->availability_zone;
+}
+
+static inline int64_t config_cluster_backlog_bytes(const struct config *config)
+{
+    if (config->cluster_backlog_size) return config->cluster_backlog_size;
+    return (int64_t)share_bytes(SHARE_BACKLOG, config->maxmemory_bytes);
 }
 
 #endif

@@ -5,9 +5,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* Each thread's heap keeps free memory at its end, to save page faults. This limits that to a small share of
- * `maxmemory_bytes`, where 0 means no limit on memory. */
-void io_heap_fit(uint64_t maxmemory_bytes);
+/* Each thread's heap keeps free memory at its end, to save page faults. This limits how much. */
+void io_heap_keep(uint64_t bytes);
 
 #define IO_HEAP_CHUNK (64U << 10) /* a multiple of any page size */
 

@@ -18,6 +18,7 @@
 #include "io/world.h"
 #include "shard/clients/console.h"
 #include "server/line.h"
+#include "base/shares.h"
 #include "io/heap.h"
 
 #define PATH_LEN_MAX 4096
@@ -225,7 +226,6 @@ bool server_prepare(const struct config *old, struct config *next, const char **
 
 void server_configured(const struct config *config)
 {
-    io_heap_fit(config->maxmemory_bytes);
     the_log.level = config->loglevel;
     the_log.format = config->log_format;
 }
@@ -288,7 +288,7 @@ static bool enter_file_limit(struct config *config)
 bool server_enter(struct server_process *process, struct config *config, struct io *io,
                   const struct config_arguments *arguments)
 {
-    io_heap_fit(config->maxmemory_bytes);
+    io_heap_keep(share_bytes(SHARE_HEAP_KEPT, config->maxmemory_bytes));
     *process = (struct server_process){0};
     the_log.level = config->loglevel;
     char absolute[PATH_LEN_MAX];

@@ -1,10 +1,9 @@
 /* See claim.h. */
 #include "shard/claim.h"
 
-#include <malloc.h>
-
 #include "base/shares.h"
 #include "shard/internal.h"
+#include "shard/resident.h"
 #include "shard/take.h"
 
 #define STALL_US  2000000 /* without progress: locks or pins keep what seemed evictable */
@@ -103,7 +102,7 @@ static enum outcome make_room(struct shard *shard, const struct bitmap256 *held,
     if (missing <= 0) {
         raise_claim(shard, claim, claim->needed_bytes, -step); /* others keep some room */
         if (missing > -claim_exempt_bytes(shard))
-            malloc_trim(0); /* earlier buffers have used that share too */
+            resident_trim_heap(); /* earlier buffers have used that share too */
         claim->fits = true;
         claim->progress_us = shard->now_monotonic_us;
         return FITS;

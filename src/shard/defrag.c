@@ -6,14 +6,15 @@
  * proportion to what has become unused since the last one. That is counted in objects and not in time, so it
  * also holds on a machine that is short of CPU time.
  *
- * It fills new pages, so it pauses while many of those that it has emptied are still resident. The work that
- * is delayed by this holds up writes (memory.c).
+ * A node that is short of room (resident.h) lowers the allowance by as much as it lacks, and pauses while the
+ * pages that it has emptied are still resident. Writes then wait until the delayed work has been done.
  *
- * Tests: test/blackbox/memory/eviction_test.py, backpressure_test.py. */
+ * Tests: test/blackbox/memory/eviction_test.py, resident_test.py. */
 #include "shard/internal.h"
 
 #include "base/shares.h"
-#include "io/heap.h"
+#include "shard/backpressure.h"
+#include "shard/resident.h"
 #include "shard/take.h"
 
 #define LOOK_US       5000       /* between two sums, while the slabs are within the allowance */
@@ -22,14 +23,8 @@
 #define WORK_MIN      512U       /* reduces a surplus that no longer grows */
 #define WORK_MAX      (1U << 17) /* for a shard that has slept while the surplus grew */
 #define STEP_WORK     128U       /* objects for which a partition is locked at a time */
-#define WAITING_MAX   (4 << 20)  /* bytes on their way back to the kernel */
 
-bool defrag_must_pause(void)
-{
-    return io_memory_waiting_bytes() > WAITING_MAX;
-}
-
-static uint64_t sum_unused(const struct shard *shard)
+uint64_t defrag_unused_bytes(const struct shard *shard)
 {
     uint64_t bytes = 0;
     KEYSPACE_EACH(partition, shard->node->partitions) bytes += partition_unused_hint(partition);
@@ -54,7 +49,7 @@ static bool compact(struct shard *shard, uint64_t work)
     struct shard_defrag *own = &shard->defrag;
     const unsigned count = keyspace_count(shard->node->partitions);
     for (uint64_t done = 0, finished = 0; done < work && finished < count; done += STEP_WORK) {
-        if (defrag_must_pause()) return false;
+        if (resident_waits_for_pages(shard)) return false;
         if (step(shard, keyspace_at(shard->node->partitions, own->cursor % count))) continue;
         own->cursor++;
         finished++;
@@ -62,26 +57,36 @@ static bool compact(struct shard *shard, uint64_t work)
     return true;
 }
 
-void defrag_step(struct shard *shard)
+static uint64_t surplus_bytes(const struct shard *shard)
+{
+    const uint64_t share = share_bytes(SHARE_UNUSED_PAGES, shard->config.maxmemory_bytes);
+    const uint64_t allowed = resident_shrink(share, resident_room_bytes(shard->node));
+    const uint64_t unused = defrag_unused_bytes(shard);
+    return unused > allowed ? unused - allowed : 0;
+}
+
+/* False: it has had to pause, and makes up for the work in its next step. */
+static bool keep_up(struct shard *shard)
 {
     struct shard_defrag *own = &shard->defrag;
-    if (LIKELY(shard->now_monotonic_us < own->look_us)) return;
-    const uint64_t allowed = share_bytes(SHARE_UNUSED_PAGES, shard->config.maxmemory_bytes);
-    const uint64_t unused = sum_unused(shard);
-    const uint64_t growth = unused > own->unused_bytes ? unused - own->unused_bytes : 0;
-    own->unused_bytes = unused;
-    own->delayed_pages = 0;
-    if (unused <= allowed) {
+    const uint64_t surplus = surplus_bytes(shard);
+    if (!surplus) {
+        own->surplus_bytes = 0;
         own->look_us = shard->now_monotonic_us + LOOK_US;
-        return;
+        return true;
     }
-    const uint64_t for_growth = growth / GROWTH_BYTES;
-    const uint64_t for_surplus = (unused - allowed) / SURPLUS_BYTES;
+    const uint64_t for_growth =
+        surplus > own->surplus_bytes ? (surplus - own->surplus_bytes) / GROWTH_BYTES : 0;
+    const uint64_t for_surplus = surplus / SURPLUS_BYTES;
     const uint64_t work = WORK_MIN + (for_growth < for_surplus ? for_growth : for_surplus);
-    if (compact(shard, work < WORK_MAX ? work : WORK_MAX)) {
-        own->unused_bytes = sum_unused(shard);
-        return;
-    }
-    own->unused_bytes = unused - growth; /* so that the work is made up for */
-    own->delayed_pages = (uint32_t)((unused - allowed) / SLAB_PAGE_BYTES);
+    if (!compact(shard, work < WORK_MAX ? work : WORK_MAX)) return false;
+    own->surplus_bytes = surplus_bytes(shard);
+    return true;
+}
+
+void defrag_step(struct shard *shard)
+{
+    const bool is_due = shard->config.maxmemory_bytes && shard->now_monotonic_us >= shard->defrag.look_us;
+    const bool waits = (UNLIKELY(is_due) && !keep_up(shard)) || resident_waits_for_pages(shard);
+    backpressure_set(shard, QUEUE_PAGES, waits ? QUEUE_STOPS_ALL : QUEUE_HAS_ROOM);
 }

@@ -162,9 +162,8 @@ struct shard {
     uint32_t decays_left, compact_slices; /* of this tick: partitions to visit, and slices of compaction */
     struct shard_defrag {
         int64_t look_us;
-        uint64_t unused_bytes; /* of all slabs, as it has last seen them */
+        uint64_t surplus_bytes; /* unused beyond the allowance, after its last step */
         unsigned cursor;
-        uint32_t delayed_pages; /* unused beyond the allowance, while it has to pause */
     } defrag;
     uint64_t spent_at;           /* what memory.c found nothing to evict at */
     uint64_t arrivals;           /* times that a service has changed data without a command */
@@ -238,11 +237,6 @@ struct shard {
     uint64_t turn_commands, turn_most_commands,
         turn_most_us;                  /* stats.commands at its begin; of one turn: the most */
     uint64_t client_bytes, pool_bytes; /* counted for its sessions (their `weight`) and their buffer pool */
-    uint64_t untrimmed_bytes;          /* of output, freed since it last trimmed the heap */
-    int64_t pubsub_peak_bytes;         /* of node->listening_bytes, less what was freed since */
-    struct {
-        int64_t due_us, overhead_bytes; /* the least since the last trim */
-    } heap;
     struct shard_stats stats;
 };
 
@@ -544,7 +538,6 @@ static inline void memory_tell_changes(struct shard *shard)
 void memory_count_clients(struct shard *shard, uint64_t bytes); /* what its clients take now */
 void memory_decay(struct shard *shard);      /* free pages that nobody reuses go back to the system */
 void memory_decay_step(struct shard *shard); /* in each iteration while decays_left */
-void heap_cron(struct shard *shard);         /* heap.c: the same for malloc */
 enum memory_room {
     MEMORY_ROOM,
     MEMORY_BUSY, /* all that could go is in partitions that others hold: one of them is *busy */
@@ -569,8 +562,8 @@ void memory_free(struct shard *shard, int64_t slice_us);   /* once per turn: lar
 void memory_tell_deadlines(struct shard *shard);           /* to those who keep house */
 
 /* ---- defrag.c ---- */
-void defrag_step(struct shard *shard); /* at the end of each iteration, while there is a maxmemory */
-bool defrag_must_pause(void);
+void defrag_step(struct shard *shard);                   /* at the end of each iteration; sets QUEUE_PAGES */
+uint64_t defrag_unused_bytes(const struct shard *shard); /* in the resident pages of all slabs */
 
 /* ---- listen.c ---- */
 enum shard_door_kind listen_door_kind(const struct shard *shard, const void *accept_user);

@@ -24,9 +24,8 @@
 #include "base/mark.h"
 #include "base/mutant.h"
 #include "base/shares.h"
-#include "io/heap.h"
 #include "shard/backpressure.h"
-#include "shard/headroom.h"
+#include "shard/resident.h"
 #include "store/hidden.h"
 #include "store/home.h"
 #include "store/usage.h"
@@ -286,16 +285,6 @@ static bool falls_behind(const struct shard *shard)
            level && used_bytes(shard) > level;
 }
 
-/* Freed pages are resident until the helper thread has run, and writes fill new ones meanwhile. */
-static bool pages_fall_behind(const struct shard *shard)
-{
-    if (!claim_is_bounded(shard)) return false;
-    const uint64_t allowed =
-        headroom_free_bytes(shard) + share_bytes(SHARE_FREED_PAGES, shard->config.maxmemory_bytes);
-    const uint64_t delayed = (uint64_t)shard->defrag.delayed_pages * SLAB_PAGE_BYTES;
-    return (uint64_t)io_memory_waiting_bytes() + delayed > allowed;
-}
-
 static void set_level(struct shard *shard, int64_t bytes)
 {
     _Atomic int64_t *level = &shard->node->budget.level_bytes;
@@ -347,7 +336,7 @@ enum memory_room memory_make_room(struct shard *shard, uint16_t *busy)
     shard->is_making_room = false;
     shard->shown = shown;
     if (room == MEMORY_ROOM && falls_behind(shard)) backpressure_raise(shard, QUEUE_EVICTION);
-    if (pages_fall_behind(shard)) backpressure_raise(shard, QUEUE_PAGES);
+    if (resident_waits_for_pages(shard)) backpressure_raise(shard, QUEUE_PAGES);
     return room;
 }
 
@@ -381,7 +370,6 @@ static void note_over_limit(struct shard *shard, bool is_over)
 void memory_turn(struct shard *shard)
 {
     shard->evicts_more = false;
-    backpressure_set(shard, QUEUE_PAGES, pages_fall_behind(shard) ? QUEUE_STOPS_ALL : QUEUE_HAS_ROOM);
     if (LIKELY(!shard->config.maxmemory_bytes)) {
         note_over_limit(shard, false);
         set_level(shard, 0);
@@ -458,7 +446,7 @@ void memory_decay(struct shard *shard)
 void memory_decay_step(struct shard *shard)
 {
     unsigned first, end;
-    if (defrag_must_pause()) shard->compact_slices = 0; /* until the next tick */
+    if (resident_waits_for_pages(shard)) shard->compact_slices = 0; /* until the next tick */
     uint32_t slice = shard->compact_slices ? COMPACT_SLICE : 0;
     if (slice) shard->compact_slices--;
     shard_share(shard, &first, &end);

@@ -6,6 +6,7 @@
 #include "acl/acl.h"
 #include "script/script.h"
 #include "shard/hooks.h"
+#include "shard/resident.h"
 
 struct node *node_create(const struct node_host *host, const struct service *const *services,
                          const struct config *config, const struct slab_memory *memory,
@@ -27,6 +28,7 @@ struct node *node_create(const struct node_host *host, const struct service *con
     atomic_init(&node->shard_count, (uint16_t)config->shards);
     node->partition_array = aligned_alloc(64, PARTITION_COUNT * sizeof *node->partition_array);
     for (int i = 0; i < SHARDS_MAX; i++) atomic_init(&node->doors[i].next_expiry_ms, INT64_MAX);
+    atomic_init(&node->resident.ceiling_bytes, RESIDENT_AMPLE_BYTES);
     node->acl = acl_create((struct slice){config->requirepass.ptr, config->requirepass.len});
     if (!node->acl || !tracking_create(node)) {
         node_destroy(node);

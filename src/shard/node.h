@@ -148,6 +148,14 @@ struct budget {
     _Atomic int64_t peak_bytes;    /* the most that was seen, about every 100 ms and by every INFO */
 };
 
+/* See resident.h. The members that are not atomic belong to the shard that is measuring. */
+struct resident {
+    _Alignas(64) _Atomic int64_t look_us; /* monotonic: the next measurement; INT64_MAX during one */
+    _Atomic int64_t ceiling_bytes;        /* for the budget's use and freed pages together */
+    int64_t unexplained_bytes;            /* the least since the last trim */
+    int64_t trim_us;                      /* monotonic: the earliest next trim, while there is room */
+};
+
 /* What others tell a shard without a message. */
 struct node_door {
     _Alignas(64) _Atomic bool sleeping; /* wake it */
@@ -248,6 +256,7 @@ struct node {
     struct ring *rings[SHARDS_MAX][SHARDS_MAX]; /* [from][to] */
     struct node_door doors[SHARDS_MAX];
     struct budget budget;
+    struct resident resident;
     _Alignas(64) struct usage_decay usage_decay;
     /* Who listens (topic.h): by partition, and in the last place those that belong to all; patterns. */
     struct chain topics[PARTITION_COUNT + 1], patterns;

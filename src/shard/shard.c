@@ -1,5 +1,6 @@
 /* The shard actor's life and its turn. */
 #include "shard/backpressure.h"
+#include "shard/resident.h"
 #include "shard/clients/console.h"
 #include "shard/clients/input_flow.h"
 #include "shard/disk_wait.h"
@@ -251,7 +252,6 @@ static void cron(struct shard *shard)
     gather_cron(shard);
     memory_count(shard);
     memory_decay(shard);
-    heap_cron(shard);
     meter_cron(shard);
     eval_forget(shard);
     functions_refresh(shard);
@@ -383,9 +383,10 @@ static void keep_house(struct shard *shard)
         shard->node->services[hooks_last_place(left)]->background(shard);
     if (UNLIKELY(shard->input_claim.needed_bytes)) input_flow_step(shard);
     memory_tell_deadlines(shard);
-    if (loads) backpressure_set(shard, QUEUE_EVICTION, QUEUE_HAS_ROOM);
-    if (loads) backpressure_set(shard, QUEUE_PAGES, QUEUE_HAS_ROOM);
-    if (!loads) memory_turn(shard); /* last: it tells what has changed */
+    if (loads)
+        backpressure_set(shard, QUEUE_EVICTION, QUEUE_HAS_ROOM);
+    else
+        memory_turn(shard); /* last: it tells what has changed */
 }
 
 static void set_intake(struct shard *shard, int taken)
@@ -438,7 +439,8 @@ bool shard_get_up(struct shard *shard, int64_t until_us)
     if (UNLIKELY(shard->tracking.is_due)) tracking_step(shard);
     if (UNLIKELY(shard->posted)) mail_wake_readers(shard); /* who keeps house may have served somebody */
     if (UNLIKELY(shard->decays_left)) memory_decay_step(shard);
-    if (shard->config.maxmemory_bytes) defrag_step(shard);
+    resident_step(shard);
+    defrag_step(shard);
     cron(shard);
     meter_turn_end(shard);
     set_intake(shard, count);

@@ -317,7 +317,8 @@ SLOW = [
     # memory
     waiting('doubt', 50, 'test/blackbox/memory/doubt_test.py --server {server} --shards 2'),
     busy('headroom', 150, 'test/blackbox/memory/headroom_test.py --server {server} --shards 2', parts=3),
-    busy('backpressure', 30, 'test/blackbox/memory/backpressure_test.py --server {server} --shards 2'),
+    busy('backpressure', 25, 'test/blackbox/memory/backpressure_test.py --server {server} --shards 2'),
+    busy('resident', 70, 'test/blackbox/memory/resident_test.py --server {server} --shards 2', parts=2),
     busy('large-operations', 30, 'test/blackbox/memory/large_operations_test.py --server {server} --shards 2'),
     busy('large-keys', 35, 'test/blackbox/memory/large_keys_test.py --server {server} --shards 2'),
     busy('lazyfree', 15, 'test/blackbox/memory/lazyfree_test.py --server {server}'),
@@ -409,8 +410,8 @@ RACES = [
 # These run on the release build, without DCHECKs.
 ON_RELEASE = {
     # They measure memory or work.
-    'backpressure', 'eviction-pace', 'headroom', 'large-keys', 'large-operations', 'lazyfree', 'memory', 'small-start',
-    'tune-node',
+    'backpressure', 'eviction-pace', 'headroom', 'large-keys', 'large-operations', 'lazyfree', 'memory', 'resident',
+    'small-start', 'tune-node',
     # Another suite runs the same program with DCHECKs.
     'acl-1', 'blocking-1', 'client-redis-py-active-active', 'client-redis-py-consistent', 'client-redis-py-partitioned',
     'concurrency-1', 'differential-1', 'eval-1', 'events-1', 'followers-1', 'pubsub-1', 'server-commands-1',

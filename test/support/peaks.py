@@ -1,5 +1,8 @@
 """For tests of the bound on memory. WEFT_HEADROOM_MB sets the default maxmemory, and prints the peaks."""
+import contextlib
 import os
+import pathlib
+import subprocess
 
 from harness import true, wait_until
 
@@ -14,6 +17,21 @@ def check_peak(server, what, backlog_mb=0, limit_mb=LIMIT_MB):
     if 'WEFT_HEADROOM_MB' in os.environ:
         print(text)
     true(peak_mb <= bound_mb or server.is_sanitized(), text)
+
+
+@contextlib.contextmanager
+def starved(server, name):
+    """That thread shares a CPU with a busy process, at the lowest priority."""
+    thread, = (int(task.name) for task in pathlib.Path('/proc/%d/task' % server.pid).iterdir()
+               if (task / 'comm').read_text() == name + '\n')
+    os.setpriority(os.PRIO_PROCESS, thread, 19)
+    with subprocess.Popen(['sh', '-c', 'while :; do :; done']) as rival:
+        try:
+            for task in thread, rival.pid:
+                os.sched_setaffinity(task, [min(os.sched_getaffinity(0))])
+            yield
+        finally:
+            rival.kill()
 
 
 def save(server):

@@ -18,7 +18,7 @@
  *
  * A node that cannot apply changes as fast as they come is *crowded*. It asks its peers to hold
  * CHANNEL_STREAM, and keeps reading the other channels. It stops reading a link only if IN_FLIGHT_MAX more
- * has come on that channel. */
+ * has come on that channel, or more than the node has room for. */
 #include "cluster/internal.h"
 
 #include <errno.h>
@@ -587,8 +587,11 @@ void link_set_crowded(struct cluster_link *link, bool is_crowded)
     const uint64_t bytes = link->reader.bytes[CHANNEL_STREAM];
     if (!link->is_crowded) link->crowded_at_bytes = bytes;
     link->is_crowded = is_crowded;
-    const bool peer_holds = bytes - link->crowded_at_bytes <= IN_FLIGHT_MAX;
-    set_paused(link, is_crowded && !peer_holds);
+    const struct cluster_host *host = &link->thread->host;
+    const int64_t in_flight = (int64_t)(bytes - link->crowded_at_bytes);
+    const bool has_room =
+        in_flight <= IN_FLIGHT_MAX && (!in_flight || in_flight <= host->room_bytes(host->context));
+    set_paused(link, is_crowded && !has_room);
 }
 
 /* ---- completions ---- */

@@ -3,7 +3,6 @@
 
 #include <stdio.h>
 
-#include "base/shares.h"
 #include "cluster/adopt/shard/service.h"
 #include "cluster/home/shard/service.h"
 #include "config/config_text.h"
@@ -11,6 +10,7 @@
 #include "persist/wal/log.h"
 #include "shard/load_state.h"
 #include "shard/pubsub/loss.h"
+#include "shard/resident.h"
 
 #define RUNS_ALONE                                                                                           \
     " is set but cluster-node-id is not, so this server runs alone. To join the cluster, give it an ID "     \
@@ -76,6 +76,11 @@ static int64_t used_bytes(void *context)
     return atomic_load_explicit(&node->budget.used_bytes, memory_order_relaxed);
 }
 
+static int64_t room_bytes(void *context)
+{
+    return resident_room_bytes(context);
+}
+
 static uint64_t partition_bytes(void *context, unsigned partition)
 {
     const struct node *node = context;
@@ -130,17 +135,11 @@ static enum cluster_storing look_at_storing(void *context, uint64_t ticket)
 
 /* ---- settings ---- */
 
-static int64_t backlog_limit(const struct config *config)
-{
-    if (config->cluster_backlog_size) return config->cluster_backlog_size;
-    return (int64_t)share_bytes(SHARE_BACKLOG, config->maxmemory_bytes);
-}
-
 void peers_configure(const struct node *node, const struct config *config)
 {
     struct cluster *cluster = node->cluster;
     char path[LOG_PATH_MAX];
-    atomic_store(&cluster->backlog_limit, backlog_limit(config));
+    atomic_store(&cluster->backlog_limit, config_cluster_backlog_bytes(config));
     atomic_store(&cluster->replica_max_lag_s, config->min_replicas_max_lag_s);
     atomic_store(&cluster->counts_other_sites, config->cluster_count_replicas == CONFIG_COUNTED_OTHER_SITES);
     atomic_store(&cluster->stop_timeout_s, config->shutdown_timeout_s);
@@ -209,6 +208,7 @@ bool peers_open(struct node *node, const struct config *config, char *error, siz
                                 .say = say,
                                 .set_extent = set_extent,
                                 .used_bytes = used_bytes,
+                                .room_bytes = room_bytes,
                                 .is_loading = is_loading,
                                 .partition_bytes = partition_bytes,
                                 .sync_wal = sync_wal,

@@ -10,6 +10,7 @@
 #include "session/relay.h"
 #include "shard/backpressure.h"
 #include "shard/pubsub/counts.h"
+#include "shard/resident.h"
 #include "store/internal.h"
 
 #define UNFRAMED_LEAST (256U << 10) /* so much in a lane is never too much */
@@ -149,7 +150,9 @@ static bool take_record(struct shard *shard, void *state, struct record *record)
 static bool is_lane_full(const struct peers_shard *own)
 {
     if (LIKELY(own->unframed_bytes <= UNFRAMED_LEAST)) return false;
-    const uint64_t share = share_bytes(SHARE_LANES, shard_config(own->shard)->maxmemory_bytes);
+    const uint64_t share =
+        resident_shrink(share_bytes(SHARE_LANES, shard_config(own->shard)->maxmemory_bytes),
+                        resident_room_bytes(shard_node(own->shard)));
     return own->unframed_bytes > share / atomic_load(&shard_node(own->shard)->shard_count) &&
            atomic_load(&own->cluster->epochs.now) == own->unframed_position;
 }

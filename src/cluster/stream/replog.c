@@ -4,17 +4,14 @@
  * follow its origin. Beyond `cluster-backlog-size` the oldest applied frames go regardless. */
 #include "cluster/internal.h"
 
-#include <malloc.h>
-
 #include "shard/pubsub/counts.h"
+#include "shard/resident.h"
 
 #define UNAPPLIED_MAX  (64 << 20) /* bytes; at most half the backlog */
 #define CROWDED_US     250000     /* so long peers are held up before waiting batches are dropped */
 #define STUCK_US       30000000   /* ... or so long one frame may wait */
 #define ORPHAN_US      10000000   /* so long a frame of an ended origin may wait to become complete */
 #define PREFETCH_AHEAD 8
-#define SURPLUS_BYTES  (32 << 20)
-#define SURPLUS_US     5000000
 
 struct replog *replog_of(struct cluster_thread *t, uint16_t alias)
 {
@@ -257,6 +254,12 @@ static bool serves_only_absent(const struct cluster_thread *t, const struct repl
     return away && position <= least_complete(t, log, away) && position <= least_sent(t, log);
 }
 
+static uint64_t allowed_bytes(const struct cluster_thread *t)
+{
+    const uint64_t limit = (uint64_t)atomic_load(&t->shared->backlog_limit);
+    return resident_shrink(limit, t->host.room_bytes(t->host.context));
+}
+
 /* Side tables and subscriber counts come first: losing a frame costs only a repair. A quarter of the limit
  * always remains for the members that are present. A frame of any size gets its chance to be sent. */
 static void keep_bound(struct cluster_thread *t)
@@ -264,7 +267,8 @@ static void keep_bound(struct cluster_thread *t)
     const uint64_t limit = (uint64_t)atomic_load(&t->shared->backlog_limit);
     const uint64_t side = atomic_load(&t->shared->side_bytes) + counts_copied_bytes(t->shared->subscribers);
     const uint64_t resident = side + side / 4; /* with the unused parts of their pages */
-    const uint64_t room = resident < limit ? limit - resident : 0;
+    const uint64_t allowed = allowed_bytes(t);
+    const uint64_t room = resident < allowed ? allowed - resident : 0;
     while (t->log_bytes - t->unapplied_bytes > room) {
         struct replog *oldest = NULL;
         for (struct replog *log = t->all_logs; log; log = log->next)
@@ -278,7 +282,7 @@ static void keep_bound(struct cluster_thread *t)
 
 static void steer_input(struct cluster_thread *t)
 {
-    const int64_t half = causal_needs_room(t) ? UNAPPLIED_MAX : atomic_load(&t->shared->backlog_limit) / 2;
+    const int64_t half = causal_needs_room(t) ? UNAPPLIED_MAX : (int64_t)allowed_bytes(t) / 2;
     const int64_t bytes = (int64_t)t->unapplied_bytes + atomic_load(&t->shared->parcel_bytes) +
                           atomic_load(&t->shared->unwritten_bytes);
     const bool is_crowded = bytes > (half < UNAPPLIED_MAX ? half : UNAPPLIED_MAX) && !t->stop_us;
@@ -332,24 +336,9 @@ static void step(struct cluster_thread *t)
     if (!t->shared->is_causal) replog_step(t);
 }
 
-/* By itself malloc returns only the top of its heap, so the backlog of an outage would stay in the RSS. That
- * cannot wait if side tables have taken the frames' share of the limit. */
-static void return_surplus(struct cluster_thread *t)
-{
-    if (t->log_bytes > t->log_peak_bytes) t->log_peak_bytes = t->log_bytes;
-    if (t->log_peak_bytes < 4 * t->log_bytes + SURPLUS_BYTES) t->log_needed_us = t->now_us;
-    const uint64_t limit = (uint64_t)atomic_load(&t->shared->backlog_limit);
-    const bool is_displaced = t->log_peak_bytes > t->log_bytes + limit / 8 &&
-                              t->log_peak_bytes + atomic_load(&t->shared->side_bytes) > limit + limit / 8;
-    if (!is_displaced && t->now_us < t->log_needed_us + SURPLUS_US) return;
-    t->log_peak_bytes = t->log_bytes;
-    malloc_trim(0);
-}
-
 static int64_t due_us(const struct cluster_thread *t)
 {
     return cluster_poll_if(t, t->crowded_us);
 }
 
-const struct cluster_protocol replog_protocol = {
-    .destroy = replog_free_all, .tick = return_surplus, .step = step, .due_us = due_us};
+const struct cluster_protocol replog_protocol = {.destroy = replog_free_all, .step = step, .due_us = due_us};

@@ -192,9 +192,9 @@ bool io_may_write(const char *path)
 
 #define HEAP_MMAP_BYTES (4 << 20) /* from here on a block is a mapping of its own */
 
-void io_heap_fit(uint64_t maxmemory_bytes)
+void io_heap_keep(uint64_t bytes)
 {
-    mallopt(M_TRIM_THRESHOLD, (int)share_bytes(SHARE_HEAP_KEPT, maxmemory_bytes));
+    mallopt(M_TRIM_THRESHOLD, (int)bytes);
 }
 
 static void end_by_signal(int number)
@@ -214,7 +214,7 @@ void io_process_prepare(void)
         signal(SIGTERM, end_by_signal);
         signal(SIGINT, end_by_signal);
     }
-    io_heap_fit(0);
+    io_heap_keep(share_bytes(SHARE_HEAP_KEPT, 0));
     mallopt(M_MMAP_THRESHOLD, HEAP_MMAP_BYTES);
 }
 

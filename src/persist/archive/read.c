@@ -4,7 +4,6 @@
 #include "base/mutant.h"
 
 #include <inttypes.h>
-#include <malloc.h>
 #include <zstd.h>
 
 #define GETS 4 /* of an object whose checksum is wrong: that may have happened on its way */
@@ -93,8 +92,6 @@ static enum read_result fetch_end(struct archive *a, enum read_result result)
         while (call->is_out) task_stand_still(&a->main, INT64_MAX);
         call_prepare(call, BUCKET_GET, "");
     }
-    /* Otherwise the objects stay resident in this thread's heap, where no other thread can use the memory. */
-    if (a->fetch.received_bytes > archive_object_room(a)) malloc_trim(0);
     return a->quits ? READ_FAILED : result;
 }
 

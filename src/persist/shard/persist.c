@@ -22,6 +22,7 @@
 #include "shard/backpressure.h"
 #include "shard/execute.h"
 #include "shard/load_state.h"
+#include "shard/resident.h"
 #include "shard/sink.h"
 #include "shard/take.h"
 #include "store/last_changes.h"
@@ -69,7 +70,7 @@ static void say(void *context, enum config_log level, const char *sentence)
 
 /* ---- records ---- */
 
-/* Writes wait above this. */
+/* Writes wait above this, and earlier on a node that is short of room. */
 static int64_t queue_limit(const struct shard *shard)
 {
     return (int64_t)share_bytes(SHARE_WAL_QUEUE, shard_config(shard)->maxmemory_bytes);
@@ -512,7 +513,8 @@ static void look_at_limits(struct shard *shard, struct persist_shard *own, struc
         own->misconf = misconf;
         service_review_writes(shard);
     }
-    const int64_t limit = own->queue_limit = queue_limit(shard);
+    const int64_t limit = own->queue_limit =
+        (int64_t)resident_shrink((uint64_t)queue_limit(shard), resident_room_bytes(shard_node(shard)));
     enum queue_level level = QUEUE_HAS_ROOM;
     /* Replicated writes get half as much again, so that clients cannot starve them. */
     if (UNLIKELY(queue_exceeds(shard, limit)))
@@ -641,7 +643,7 @@ static bool save(struct shard *shard, struct partition *partition, uint32_t roun
 {
     struct log *log = shard_node(shard)->log;
     struct log_saves *saves = shard_node(shard)->saves;
-    if (queue_exceeds(shard, queue_limit(shard) / 2)) return false; /* the rest is for writes */
+    if (queue_exceeds(shard, own_state(shard)->queue_limit / 2)) return false; /* the rest is for writes */
     if (queue_exceeds(shard, QUEUE_BYTES) || !take_try(shard, partition)) return false;
     bool is_free = true;
     /* While the number of shards changes, another one may have done it by now. */

@@ -13,14 +13,12 @@
 
 #include "base/mark.h"
 #include "base/mutant.h"
-#include "base/shares.h"
 #include "session/client.h"
 #include "session/relay.h"
 #include "session/sending.h"
 #include "session/sentinel_access.h"
 #include "types/limits.h"
 #include <errno.h>
-#include <malloc.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -28,7 +26,6 @@
     (1U << 19)                  /* a member begins with any of so many; 33 million more fit into 31 bits */
 #define DEAF_US     60000000    /* for so long a client that sends no more may leave its replies unread */
 #define HEAVY_BYTES (32u << 10) /* of a client's buffers: more than an idle one has */
-#define TRIM_BYTES  (2U << 20)  /* of freed output may stay in a shard's heap, beside its share */
 
 /* ---- accepting (shard 0) ---- */
 
@@ -341,46 +338,13 @@ static char *buffer_get(struct shard *shard)
                                    : malloc(shard->reply_buffer_bytes);
 }
 
-/* Keys take the room that slow clients leave, but not from malloc, which by itself returns only the top of
- * its heap. Tests: test/blackbox/memory/headroom_test.py. */
-static void trim_heap_if_due(struct shard *shard, size_t freed_bytes)
-{
-    const uint64_t maxmemory = shard->config.maxmemory_bytes;
-    if (!maxmemory) return;
-    shard->untrimmed_bytes += freed_bytes;
-    if (shard->untrimmed_bytes < TRIM_BYTES + share_bytes(SHARE_FREED_OUTPUT, maxmemory) / shard->actors)
-        return;
-    shard->untrimmed_bytes = 0;
-    malloc_trim(0);
-}
-
-static void note_waiting_messages(struct shard *shard)
-{
-    const int64_t bytes = atomic_load_explicit(&shard->node->listening_bytes, memory_order_relaxed);
-    if (bytes > shard->pubsub_peak_bytes) shard->pubsub_peak_bytes = bytes;
-}
-
-/* Subscribers share their messages, which are freed with the last buffer that refers to them. */
-static void count_freed_messages(struct shard *shard)
-{
-    const int64_t bytes = atomic_load_explicit(&shard->node->listening_bytes, memory_order_relaxed);
-    if (bytes >= shard->pubsub_peak_bytes) return;
-    trim_heap_if_due(shard, (size_t)(shard->pubsub_peak_bytes - bytes));
-    shard->pubsub_peak_bytes = bytes;
-}
-
-static void buffer_put(struct shard *shard, const struct session *s, char *buffer, size_t capacity)
+static void buffer_put(struct shard *shard, char *buffer, size_t capacity)
 {
     if (capacity == shard->reply_buffer_bytes && shard->reply_pool_count < REPLY_POOL_MAX &&
         clients_pool_bytes(shard) < REPLY_POOL_BYTES_MAX)
         shard->reply_pool[shard->reply_pool_count++] = buffer;
     else
         free(buffer);
-    /* A buffer that was sent before it was counted has displaced no keys, and the next reply reuses it. */
-    if (UNLIKELY(capacity > HEAVY_BYTES) && capacity > shard->reply_buffer_bytes &&
-        (s->weight >= capacity || s->flags & (SESSION_CLOSING | SESSION_MUTE)))
-        trim_heap_if_due(shard, capacity);
-    if (UNLIKELY(shard->pubsub_peak_bytes > TRIM_BYTES)) count_freed_messages(shard);
 }
 
 /* Buffers of the old size that are in use are freed when they come back. */
@@ -432,7 +396,7 @@ static __attribute__((noinline)) void release_if_done(struct shard *shard, struc
         size_t len, capacity;
         reply_clear(&s->out);
         char *buffer = reply_detach(&s->out, &len, &capacity);
-        buffer_put(shard, s, buffer, capacity);
+        buffer_put(shard, buffer, capacity);
     }
     if (UNLIKELY(shard->node->host.ended != NULL)) shard->node->host.ended(shard->node->host.context, s);
     session_destroy(s);
@@ -448,7 +412,7 @@ void clients_release_if_done(struct shard *shard, struct session *s)
 static inline void end_sending(struct shard *shard, struct session *s)
 {
     const size_t capacity = s->sending_capacity;
-    buffer_put(shard, s, sending_end(s), capacity);
+    buffer_put(shard, sending_end(s), capacity);
 }
 
 void clients_closed(struct shard *shard, struct session *s)
@@ -657,7 +621,6 @@ static void count_sent(struct shard *shard, struct session *s, size_t len)
 static void send_output(struct shard *shard, struct session *s)
 {
     if (s->flags & SESSION_MUTE) reply_clear(&s->out);
-    if (UNLIKELY(s->sending && s->out.refs.count)) note_waiting_messages(shard);
     if (!judge_output(shard, s)) return;
     if (UNLIKELY(s->flags & SESSION_OWED) && (s->sending || !s->relay->held_at || s->flags & SESSION_PROXY)) {
         if (!s->sending) s->relay->calls->drain(s);
@@ -686,7 +649,7 @@ static void send_output(struct shard *shard, struct session *s)
     } else if (!s->sending && s->out.begin && !s->block) { /* its reply has not needed the buffer */
         size_t len, capacity;
         char *buffer = reply_detach(&s->out, &len, &capacity);
-        buffer_put(shard, s, buffer, capacity);
+        buffer_put(shard, buffer, capacity);
     }
 }
 

@@ -3,10 +3,8 @@
 import concurrent.futures
 import contextlib
 import os
-import pathlib
 import random
 import re
-import subprocess
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
@@ -14,7 +12,7 @@ from cluster import Cluster  # noqa: E402
 from disk import Disk, scratch_files  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, others, wait_home  # noqa: E402
-from peaks import LIMIT_MB as USUAL_MB, check_peak  # noqa: E402
+from peaks import LIMIT_MB as USUAL_MB, check_peak, starved  # noqa: E402
 from queries import fails  # noqa: E402
 import resp  # noqa: E402
 
@@ -127,21 +125,6 @@ def scripts_and_messages_wait_for_the_backlog_of_replicas(t):
     wait_until(lambda: replica.conn()('GET', 'k:n') == b'%d' % COUNT, 60, 'the replica has caught up')
 
 
-@contextlib.contextmanager
-def starved(server, name='cluster'):
-    """That thread shares a CPU with a busy process, at the lowest priority."""
-    thread, = (int(task.name) for task in pathlib.Path('/proc/%d/task' % server.pid).iterdir()
-               if (task / 'comm').read_text() == name + '\n')
-    os.setpriority(os.PRIO_PROCESS, thread, 19)
-    with subprocess.Popen(['sh', '-c', 'while :; do :; done']) as rival:
-        try:
-            for task in thread, rival.pid:
-                os.sched_setaffinity(task, [min(os.sched_getaffinity(0))])
-            yield
-        finally:
-            rival.kill()
-
-
 def check_starved(server, commands, what):
     """The thread gets its CPU back once a fifth of the flood has run."""
     def count_calls():
@@ -149,7 +132,7 @@ def check_starved(server, commands, what):
 
     first = count_calls()
     with contextlib.ExitStack() as starving:
-        starving.enter_context(starved(server))
+        starving.enter_context(starved(server, 'cluster'))
         with flood(server, commands), starving:
             wait_until(lambda: count_calls() > first + COUNT // 5, 120, 'the flood goes on', 0.1)
     check_peak(server, '%s %s' % (commands[0][0], what), min(256, LIMIT_MB // 4), LIMIT_MB)
@@ -188,35 +171,6 @@ def so_they_do_on_a_member_that_is_still_copying(t):
         cluster.heal()
         cluster.wait_equal()
         equal(list(cluster.call(1, 'MGET', 'old', 'k:n')), [b'1', b'%d' % COUNT])
-
-
-def check_starved_of_pages(writer, server, what, backlog_mb=0):
-    """New sizes do not fit into what eviction frees, so defragmentation runs too."""
-    def write(size):
-        for batch in range(3 * LIMIT_MB):
-            commands = [('SET', '%d:%d:%d' % (size, batch, i), VALUE[:size]) for i in range((1 << 20) // size)]
-            equal(set(c.pipeline(commands)), {('+', b'OK')})
-
-    with writer.conn(timeout=120) as c:
-        write(4000)
-        with starved(server, 'weft-pages'):
-            write(1500)
-            write(100000)
-    true(int(writer.info()['evicted_keys']) > 0, 'the cache was full')
-    check_peak(server, what, backlog_mb, LIMIT_MB)
-
-
-@suite.test
-def writes_wait_for_freed_pages_to_go_back(t):
-    cache = (*NODE, '--maxmemory-policy', 'allkeys-lru')
-    server = t.start(cache)
-    check_starved_of_pages(server, server, 'new sizes')
-    member_mb = min(256, LIMIT_MB // 4) + 25    # docs/reference/memory.md, "a full member under heavy writes"
-    with Cluster(t, 2, cache) as cluster:
-        check_starved_of_pages(cluster.nodes[1], cluster.nodes[2], 'on a peer', member_mb)
-    with homed(t, 1, *cache, keys='*') as cluster:
-        home = cluster.nodes[wait_home(cluster)]
-        check_starved_of_pages(home, home, 'on home keys', member_mb)
 
 
 @suite.test

@@ -7,8 +7,9 @@
 
 #include "base/shares.h"
 
-#define MB      (UINT64_C(1) << 20)
-#define LARGEST (UINT64_C(1) << 44)
+#define MB       (UINT64_C(1) << 20)
+#define SMALLEST (64 * MB) /* that leaves room for the process itself: docs/reference/memory.md */
+#define LARGEST  (UINT64_C(1) << 44)
 
 static uint64_t held_bytes(enum share share, uint64_t maxmemory)
 {
@@ -21,9 +22,13 @@ static void the_standing_shares_and_any_other_fit(void **state)
         uint64_t standing = 0;
         for (enum share share = 0; share < SHARE_COUNT; share++)
             if (share_rule_of(share).kind == SHARE_IS_STANDING) standing += held_bytes(share, m);
-        for (enum share share = 0; share < SHARE_COUNT; share++)
+        if (m < SMALLEST) standing -= held_bytes(SHARE_PROCESS, m);
+        for (enum share share = 0; share < SHARE_COUNT; share++) {
+            /* The home's log takes only a quarter of a member's backlog. */
+            const uint64_t backlog = share == SHARE_HOME_BEHIND ? share_bytes(SHARE_BACKLOG, m) / 4 * 3 : 0;
             if (share_rule_of(share).kind == SHARE_IS_OCCASIONAL)
-                assert_in_range(standing + held_bytes(share, m), 1, share_bytes(SHARE_HEADROOM, m));
+                assert_in_range(standing + held_bytes(share, m), 1, share_bytes(SHARE_HEADROOM, m) + backlog);
+        }
     }
 }
 

@@ -5,6 +5,7 @@
 #include "persist/shard/persist.h"
 #include "shard/backpressure.h"
 #include "shard/home_access.h"
+#include "shard/resident.h"
 #include "shard/shown.h"
 #include "shard/take.h"
 #include "store/last_changes.h"
@@ -77,8 +78,9 @@ static void seal(const struct home_shard *own, struct home_log *log, bool has_se
 bool home_log_is_full(const struct home_shard *own)
 {
     const uint64_t bytes = atomic_load_explicit(&own->shared->queued_bytes, memory_order_relaxed);
+    const uint64_t share = share_bytes(SHARE_LANES, shard_config(own->shard)->maxmemory_bytes);
     return bytes > HOME_WINDOW_BYTES ||
-           bytes > share_bytes(SHARE_LANES, shard_config(own->shard)->maxmemory_bytes);
+           bytes > resident_shrink(share, resident_room_bytes(shard_node(own->shard)));
 }
 
 /* ---- operations ---- */

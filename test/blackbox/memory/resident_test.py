@@ -1,0 +1,132 @@
+#!/usr/bin/python3
+"""A full cache keeps its bound on resident memory while it is overwritten at full speed."""
+import os
+import random
+import sys
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
+from cluster import Cluster, at_once  # noqa: E402
+from harness import Suite, equal, true, wait_until  # noqa: E402
+from peaks import LIMIT_MB, check_peak, starved  # noqa: E402
+import resp  # noqa: E402
+
+suite = Suite('resident')
+CACHE = ('--maxmemory', LIMIT_MB << 20, '--maxmemory-policy', 'allkeys-lru', '--save', '')
+BACKLOG_MB = min(256, LIMIT_MB // 4)
+VALUE = random.Random(1).randbytes(100000)
+SIZES = 4000, 1500, 100000  # new sizes do not fit into what eviction frees, so defragmentation runs too
+
+
+def overwrite(server, sizes=SIZES, total_mb=2 * LIMIT_MB):
+    """Writes that much of each size, in pipelines of 1 MB."""
+    prefix = os.urandom(4).hex()
+    with server.conn(timeout=120) as c:
+        for size in sizes:
+            count = (1 << 20) // size
+            requests = b''.join(resp.encode(('SET', '%s:%d:@batch@:%d' % (prefix, size, i), VALUE[:size]))
+                                for i in range(count))
+            for batch in range(total_mb):
+                c.send_raw(requests.replace(b'@batch@', b'%07d' % batch))
+                equal({c.read() for _ in range(count)}, {('+', b'OK')})
+
+
+def check_members(cluster, what):
+    for node, server in cluster.nodes.items():
+        check_peak(server, '%s, node %d' % (what, node), BACKLOG_MB)
+
+
+def wait_replicated(cluster):
+    """Peers evict independently, so their keys need not be equal."""
+    for node, server in cluster.nodes.items():
+        with server.conn(timeout=120) as c:
+            c('SET', 'last:%d' % node, 1)
+            equal(c('WAIT', len(cluster.nodes) - 1, 100000), len(cluster.nodes) - 1)
+
+
+def overwrite_everywhere(t, topology, size):
+    with Cluster(t, size, [*CACHE, '--topology', topology]) as cluster:
+        at_once(lambda node: overwrite(cluster.nodes[node], total_mb=2 * LIMIT_MB // size), cluster.nodes)
+        true(sum(int(server.info()['evicted_keys']) for server in cluster.nodes.values()) > 0, 'it was full')
+        check_members(cluster, topology)
+
+
+@suite.test
+def all_nodes_of_active_active_write(t):
+    overwrite_everywhere(t, 'active-active', 3)
+
+
+@suite.test
+def all_nodes_of_partitioned_write(t):
+    overwrite_everywhere(t, 'partitioned', 3)
+
+
+@suite.test
+def all_nodes_of_consistent_write(t):
+    overwrite_everywhere(t, 'consistent', 3)
+
+
+def overwrite_starved(writer, server):
+    """The thread that returns freed pages to the kernel gets almost no CPU time."""
+    overwrite(writer, SIZES[:1])
+    with starved(server, 'weft-pages'):
+        overwrite(writer, SIZES[1:])
+
+
+@suite.test
+def writes_wait_for_freed_pages_alone_and_on_a_replica(t):
+    server = t.start(CACHE)
+    overwrite_starved(server, server)
+    check_peak(server, 'alone')
+    server = t.start(CACHE)
+    replica = t.start([*CACHE, '--replicaof', '127.0.0.1', server.port])
+    wait_until(lambda: replica.info('replication')['master_link_status'] == 'up', 60, 'the full sync has ended')
+    overwrite_starved(server, replica)
+    c = server.conn(timeout=120)
+    equal(c.pipeline([('SET', 'last', 1), ('WAIT', 1, 100000)])[1], (':', 1))
+    check_peak(server, 'a primary')
+    check_peak(replica, 'its replica')
+
+
+@suite.test
+def they_wait_on_a_peer_and_on_home_keys(t):
+    with Cluster(t, 2, CACHE) as cluster:
+        overwrite_starved(cluster.nodes[1], cluster.nodes[2])
+        wait_replicated(cluster)
+        check_members(cluster, 'a starved peer')
+    with Cluster(t, 1, [*CACHE, '--cluster-home-keys', '*']) as cluster:
+        overwrite_starved(cluster.nodes[1], cluster.nodes[1])
+        check_members(cluster, 'home keys')
+
+
+@suite.test
+def they_wait_over_a_slow_line_and_when_cut_off(t):
+    with Cluster(t, 2, CACHE) as cluster:
+        server = cluster.nodes[1]
+        cluster.network.delay_between({1: 'a', 2: 'b'}, 0.04)
+        overwrite_starved(server, server)
+        check_members(cluster, 'over a slow line')
+        cluster.network.isolate(1)
+        overwrite_starved(server, server)
+        cluster.heal()
+        wait_replicated(cluster)
+        check_members(cluster, 'after a split')
+
+
+@suite.test
+def they_wait_on_a_member_that_is_still_copying(t):
+    with Cluster(t, 2, [*CACHE, '--cluster-start-wait-ms', 200]) as cluster:
+        overwrite(cluster.nodes[2], SIZES[1:2])
+        cluster.lose(1)
+        cluster.network.isolate(1)
+        server = cluster.add(1, settles=False)
+        wait_until(lambda: server.conn().call('EXISTS', 'old') == (':', 0), 60, 'it serves without the data')
+        with starved(server, 'weft-pages'):
+            overwrite(server, SIZES[:1])
+            cluster.heal(settles=False)
+            overwrite(cluster.nodes[2], SIZES[2:])
+        wait_replicated(cluster)
+        check_members(cluster, 'while copying')
+
+
+if __name__ == '__main__':
+    suite.main()
