@@ -6,8 +6,8 @@
  * proportion to what has become unused since the last one. That is counted in objects and not in time, so it
  * also holds on a machine that is short of CPU time.
  *
- * A node that is short of room (resident.h) lowers the allowance by as much as it lacks, and pauses while the
- * pages that it has emptied are still resident. Writes then wait until the delayed work has been done.
+ * A node that is short of room (resident.h) lowers the allowance, and pauses while the pages that it has
+ * emptied are still resident. Writes then wait until the delayed work has been done.
  *
  * Tests: test/blackbox/memory/eviction_test.py, resident_test.py. */
 #include "shard/internal.h"

@@ -153,7 +153,7 @@ struct resident {
     _Alignas(64) _Atomic int64_t look_us; /* monotonic: the next measurement; INT64_MAX during one */
     _Atomic int64_t ceiling_bytes;        /* for the budget's use and freed pages together */
     int64_t unexplained_bytes;            /* the least since the last trim */
-    int64_t trim_us;                      /* monotonic: the earliest next trim, while there is room */
+    int64_t may_trim_us;                  /* monotonic */
 };
 
 /* What others tell a shard without a message. */

@@ -13,7 +13,7 @@
 #define LOOK_MOST_US      1000000
 #define TRIM_GROWTH_BYTES (1 << 20)
 #define TRIM_PERIOD_US    10000000
-#define TRIM_PAUSE_FACTOR 4 /* of the time that a trim took, until the next measurement */
+#define TRIM_TIME_DIVISOR 4 /* trims take at most this part of one shard's time */
 
 static int64_t capped(uint64_t bytes)
 {
@@ -57,32 +57,35 @@ void resident_trim_heap(void)
     malloc_trim(0);
 }
 
-/* Returns what no counter explains: the program, the stacks and malloc's free blocks. */
-static int64_t measure(struct shard *shard)
+/* `unexplained`: what no counter accounts for, which is the program, its stacks and malloc's free blocks.
+ * False: the system does not tell. */
+static bool measure(struct shard *shard, int64_t *unexplained)
 {
+    struct node *node = shard->node;
     struct io_usage usage;
     io_usage_read(shard->io, IO_USAGE_RESIDENT, &usage);
-    if (!usage.resident_bytes) return 0;
-    atomic_store_explicit(&shard->node->resident.ceiling_bytes,
-                          threshold_bytes(shard) - usage.resident_bytes + tracked_bytes(shard->node),
-                          memory_order_relaxed);
-    return usage.resident_bytes - node_memory(shard->node) - (int64_t)defrag_unused_bytes(shard) -
-           io_memory_waiting_bytes();
+    if (!usage.resident_bytes) return false;
+    const int64_t ceiling = threshold_bytes(shard) - usage.resident_bytes + tracked_bytes(node);
+    atomic_store_explicit(&node->resident.ceiling_bytes, ceiling, memory_order_relaxed);
+    *unexplained = usage.resident_bytes - node_memory(node) - (int64_t)defrag_unused_bytes(shard) -
+                   io_memory_waiting_bytes();
+    return true;
 }
 
 /* By itself malloc returns only the top of each heap, and every burst of buffers leaves a few long-lived
- * blocks there. Returns how long the trim took. */
-static int64_t trim_if_grown(struct shard *shard, int64_t unexplained)
+ * blocks there. */
+static void limit_heap(struct shard *shard, int64_t unexplained)
 {
     struct resident *resident = &shard->node->resident;
+    const int64_t room = resident_room_bytes(shard->node);
+    io_heap_keep(resident_shrink(share_bytes(SHARE_HEAP_KEPT, shard->config.maxmemory_bytes), room));
     if (unexplained < resident->unexplained_bytes) resident->unexplained_bytes = unexplained;
-    if (unexplained - resident->unexplained_bytes < TRIM_GROWTH_BYTES) return 0;
-    if (resident_room_bytes(shard->node) >= 0 && shard->now_monotonic_us < resident->trim_us) return 0;
-    const int64_t start_us = io_monotonic_us(shard->io);
+    if (unexplained - resident->unexplained_bytes < TRIM_GROWTH_BYTES) return;
+    const int64_t now_us = io_monotonic_us(shard->io);
+    if (now_us < resident->may_trim_us + (room < 0 ? 0 : TRIM_PERIOD_US)) return;
     resident_trim_heap();
-    resident->trim_us = start_us + TRIM_PERIOD_US;
-    resident->unexplained_bytes = measure(shard);
-    return io_monotonic_us(shard->io) - start_us;
+    resident->may_trim_us = now_us + TRIM_TIME_DIVISOR * (io_monotonic_us(shard->io) - now_us);
+    measure(shard, &resident->unexplained_bytes);
 }
 
 void resident_step(struct shard *shard)
@@ -92,11 +95,10 @@ void resident_step(struct shard *shard)
     if (LIKELY(shard->now_monotonic_us < due_us) ||
         !atomic_compare_exchange_strong(look_us, &due_us, INT64_MAX))
         return;
-    const int64_t trim_us = trim_if_grown(shard, measure(shard));
-    const int64_t room = resident_room_bytes(shard->node);
-    io_heap_keep(resident_shrink(share_bytes(SHARE_HEAP_KEPT, shard->config.maxmemory_bytes), room));
-    int64_t wait_us = room / FILL_BYTES_PER_US;
+    int64_t unexplained;
+    if (measure(shard, &unexplained)) limit_heap(shard, unexplained);
+    int64_t wait_us = resident_room_bytes(shard->node) / FILL_BYTES_PER_US;
     if (wait_us < LOOK_LEAST_US) wait_us = LOOK_LEAST_US;
     if (wait_us > LOOK_MOST_US) wait_us = LOOK_MOST_US;
-    atomic_store(look_us, shard->now_monotonic_us + wait_us + TRIM_PAUSE_FACTOR * trim_us);
+    atomic_store(look_us, shard->now_monotonic_us + wait_us);
 }
