@@ -9,6 +9,7 @@
 #include "config/config_text.h"
 #include "cluster/link/seeds.h"
 #include "shard/pubsub/counts.h"
+#include "shard/resident.h"
 
 #define SPARES_US    50000   /* so long after the last frame, the lanes keep their spare memory */
 #define LEAVE_US     2000000 /* a node that stops waits so long for peers that make no progress */
@@ -469,4 +470,9 @@ void cluster_destroy(struct cluster *cluster)
     free(t->secrets);
     free(t);
     free(cluster);
+}
+
+uint64_t cluster_shrink(const struct cluster_thread *t, uint64_t bytes)
+{
+    return resident_shrink(bytes, t->host.room_bytes(t->host.context));
 }

@@ -298,6 +298,7 @@ struct cluster {
     _Atomic unsigned protocol;     /* member_table_protocol() */
     struct cluster_member nodes[ORIGIN_NODES];
     _Atomic uint64_t backlog_bytes, side_bytes, side_records;
+    _Atomic bool has_full_metadata; /* clients' writes wait: stream/metadata.h */
     _Atomic int64_t staged_bytes,
         parcel_bytes;                /* of repairs: waiting for their join; in partitions' inboxes */
     _Atomic int64_t unwritten_bytes; /* of `staged_bytes`: waiting for the disk */

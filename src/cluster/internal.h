@@ -344,6 +344,7 @@ struct cluster_thread {
     struct home_thread *home;
     struct hot_state *hot;
     struct lag_state *lag;
+    struct metadata_state *metadata;
     struct missed_state *missed;
     struct newcomer *newcomer;
     struct partials *partials;
@@ -372,6 +373,7 @@ static inline int64_t cluster_poll_if(const struct cluster_thread *t, bool is_wa
 }
 
 /* ---- cluster.c ---- */
+uint64_t cluster_shrink(const struct cluster_thread *t, uint64_t bytes); /* resident_shrink(), as of now */
 void cluster_say(struct cluster_thread *t, enum config_log level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 void cluster_visit(struct cluster_thread *t, struct bitmap256 partitions); /* has the shards look at them */

@@ -12,6 +12,7 @@ const struct cluster_protocol *const cluster_protocols[] = {
     &membership_protocol,
     &admission_protocol,
     &status_protocol,
+    &metadata_protocol, /* acts on the sizes that status has just published */
     &publish_protocol,
     &catch_up_protocol,
     &condition_protocol,

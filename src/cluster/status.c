@@ -252,10 +252,6 @@ static void status_publish_rest(struct cluster_thread *t)
     }
     publish_horizon(t);
     publish_final_versions(t);
-    cluster_tell(t,
-                 (struct membership_event){.kind = ON_SIDE_BYTES,
-                                           .bytes = atomic_load(&cluster->side_bytes),
-                                           .backlog_bytes = (uint64_t)atomic_load(&cluster->backlog_limit)});
 }
 
 const struct cluster_protocol status_protocol = {.tick = status_publish_rest};

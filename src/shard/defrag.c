@@ -59,8 +59,7 @@ static bool compact(struct shard *shard, uint64_t work)
 
 static uint64_t surplus_bytes(const struct shard *shard)
 {
-    const uint64_t share = share_bytes(SHARE_UNUSED_PAGES, shard->config.maxmemory_bytes);
-    const uint64_t allowed = resident_shrink(share, resident_room_bytes(shard->node));
+    const uint64_t allowed = resident_share_bytes(shard, SHARE_UNUSED_PAGES);
     const uint64_t unused = defrag_unused_bytes(shard);
     return unused > allowed ? unused - allowed : 0;
 }

@@ -3,7 +3,6 @@
 
 #include <malloc.h>
 
-#include "base/shares.h"
 #include "io/heap.h"
 #include "io/usage.h"
 #include "shard/internal.h"
@@ -25,10 +24,15 @@ static int64_t capped(uint64_t bytes)
 static int64_t threshold_bytes(const struct shard *shard)
 {
     const struct config *config = &shard->config;
-    const uint64_t limit = config->maxmemory_bytes;
+    uint64_t limit = config->maxmemory_bytes;
     if (!limit) return RESIDENT_AMPLE_BYTES;
-    const int64_t bytes = capped(limit) + capped((uint64_t)config->repl_backlog_size) +
-                          capped(share_bytes(SHARE_HEADROOM, limit) - share_bytes(SHARE_MARGIN, limit));
+    /* Nothing brings this node within its bound, as on a replica that ignores maxmemory. */
+    if (memory_excess(shard) > capped(share_bytes(SHARE_HEADROOM, limit)))
+        limit += (uint64_t)memory_excess(shard);
+    int64_t bytes =
+        capped(limit) + capped(share_bytes(SHARE_HEADROOM, limit) - share_bytes(SHARE_MARGIN, limit));
+    if (config->repl_backlog_size > capped(share_bytes(SHARE_SCRATCH, limit)))
+        bytes += capped((uint64_t)config->repl_backlog_size); /* the headroom covers a smaller one */
     if (!shard->node->cluster) return bytes;
     return bytes + capped((uint64_t)config_cluster_backlog_bytes(config)) -
            2 * capped(share_bytes(SHARE_LANES, limit));
@@ -43,6 +47,12 @@ static int64_t tracked_bytes(const struct node *node)
 int64_t resident_room_bytes(const struct node *node)
 {
     return atomic_load_explicit(&node->resident.ceiling_bytes, memory_order_relaxed) - tracked_bytes(node);
+}
+
+uint64_t resident_share_bytes(const struct shard *shard, enum share share)
+{
+    return resident_shrink(share_bytes(share, shard->config.maxmemory_bytes),
+                           resident_room_bytes(shard->node));
 }
 
 bool resident_waits_for_pages(const struct shard *shard)
@@ -78,7 +88,7 @@ static void limit_heap(struct shard *shard, int64_t unexplained)
 {
     struct resident *resident = &shard->node->resident;
     const int64_t room = resident_room_bytes(shard->node);
-    io_heap_keep(resident_shrink(share_bytes(SHARE_HEAP_KEPT, shard->config.maxmemory_bytes), room));
+    io_heap_keep(resident_share_bytes(shard, SHARE_HEAP_KEPT));
     if (unexplained < resident->unexplained_bytes) resident->unexplained_bytes = unexplained;
     if (unexplained - resident->unexplained_bytes < TRIM_GROWTH_BYTES) return;
     const int64_t now_us = io_monotonic_us(shard->io);

@@ -9,12 +9,14 @@
  * - Writes and defragmentation wait while freed pages pile up, since both fill new ones.
  * - Unused pages, the WAL's queue and a member's queues get smaller bounds (resident_shrink).
  *
- * Nothing is evicted or refused for this. Without /proc, as in the simulator, there is always room.
+ * Nothing is evicted or refused for this. If /proc cannot be read, the last measurement stands. Before the
+ * first, and so in the simulator, there is ample room.
  *
  * Tests: test/blackbox/memory/resident_test.py, headroom_test.py, `make soak`. */
 #ifndef WEFT_SHARD_RESIDENT_H
 #define WEFT_SHARD_RESIDENT_H
 
+#include "base/shares.h"
 #include "shard/shard.h"
 
 #define RESIDENT_AMPLE_BYTES (INT64_MAX / 8)
@@ -23,6 +25,7 @@ void resident_step(struct shard *shard); /* in each iteration */
 /* For a command that is about to fill the headroom, and so cannot wait for the next measurement. */
 void resident_trim_heap(void);
 bool resident_waits_for_pages(const struct shard *shard);
+uint64_t resident_share_bytes(const struct shard *shard, enum share share); /* after resident_shrink() */
 
 /* For any thread. */
 /* Up to the margin, estimated from the last measurement. Negative: the node is short of so much. */

@@ -318,7 +318,7 @@ SLOW = [
     waiting('doubt', 50, 'test/blackbox/memory/doubt_test.py --server {server} --shards 2'),
     busy('headroom', 150, 'test/blackbox/memory/headroom_test.py --server {server} --shards 2', parts=3),
     busy('backpressure', 25, 'test/blackbox/memory/backpressure_test.py --server {server} --shards 2'),
-    busy('resident', 70, 'test/blackbox/memory/resident_test.py --server {server} --shards 2', parts=2),
+    busy('resident', 95, 'test/blackbox/memory/resident_test.py --server {server} --shards 2', parts=2),
     busy('large-operations', 30, 'test/blackbox/memory/large_operations_test.py --server {server} --shards 2'),
     busy('large-keys', 35, 'test/blackbox/memory/large_keys_test.py --server {server} --shards 2'),
     busy('lazyfree', 15, 'test/blackbox/memory/lazyfree_test.py --server {server}'),

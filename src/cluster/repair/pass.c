@@ -267,11 +267,12 @@ static bool start_exchange(struct cluster_thread *t, unsigned p)
 static unsigned find_window(const struct cluster_thread *t)
 {
     const struct repair_pass *pass = &t->repair;
-    const int64_t room = atomic_load(&t->shared->backlog_limit) / 4;
+    const int64_t room = (int64_t)cluster_shrink(t, (uint64_t)atomic_load(&t->shared->backlog_limit) / 4);
     const unsigned ended = pass->exchanges + bitmap_count(&pass->staged);
     if (atomic_load(&t->shared->staged_bytes) > room) return 1;
     const unsigned size_bits = pass->link->peer_condition.size_bits;
-    if (!link_is_long(pass->link) || (ended < EXCHANGES_LEAST / 2 && !size_bits)) return EXCHANGES_LEAST;
+    if (!link_is_long(pass->link)) return (unsigned)cluster_shrink(t, EXCHANGES_LEAST);
+    if (ended < EXCHANGES_LEAST / 2 && !size_bits) return EXCHANGES_LEAST;
     const uint64_t bytes_each =
         ended < EXCHANGES_LEAST / 2
             ? UINT64_C(1) << size_bits

@@ -150,9 +150,7 @@ static bool take_record(struct shard *shard, void *state, struct record *record)
 static bool is_lane_full(const struct peers_shard *own)
 {
     if (LIKELY(own->unframed_bytes <= UNFRAMED_LEAST)) return false;
-    const uint64_t share =
-        resident_shrink(share_bytes(SHARE_LANES, shard_config(own->shard)->maxmemory_bytes),
-                        resident_room_bytes(shard_node(own->shard)));
+    const uint64_t share = resident_share_bytes(own->shard, SHARE_LANES);
     return own->unframed_bytes > share / atomic_load(&shard_node(own->shard)->shard_count) &&
            atomic_load(&own->cluster->epochs.now) == own->unframed_position;
 }
@@ -435,6 +433,8 @@ static void begin(struct shard *shard)
     }
     peers_defer_eviction(own);
     backpressure_set(shard, QUEUE_FRAMES, is_lane_full(own) ? QUEUE_STOPS_CLIENTS : QUEUE_HAS_ROOM);
+    const bool has_full_metadata = atomic_load_explicit(&cluster->has_full_metadata, memory_order_relaxed);
+    backpressure_set(shard, QUEUE_METADATA, has_full_metadata ? QUEUE_STOPS_CLIENTS : QUEUE_HAS_ROOM);
     /* Until then its clock may be far off, and nothing must expire by that: see expire_now_ms(). */
     if (UNLIKELY(!own->has_served)) {
         shard_env(shard)->floor_ms = INT64_MIN;

@@ -5,7 +5,6 @@
 #include "cluster/internal.h"
 
 #include "shard/pubsub/counts.h"
-#include "shard/resident.h"
 
 #define UNAPPLIED_MAX  (64 << 20) /* bytes; at most half the backlog */
 #define CROWDED_US     250000     /* so long peers are held up before waiting batches are dropped */
@@ -254,12 +253,6 @@ static bool serves_only_absent(const struct cluster_thread *t, const struct repl
     return away && position <= least_complete(t, log, away) && position <= least_sent(t, log);
 }
 
-static uint64_t allowed_bytes(const struct cluster_thread *t)
-{
-    const uint64_t limit = (uint64_t)atomic_load(&t->shared->backlog_limit);
-    return resident_shrink(limit, t->host.room_bytes(t->host.context));
-}
-
 /* Side tables and subscriber counts come first: losing a frame costs only a repair. A quarter of the limit
  * always remains for the members that are present. A frame of any size gets its chance to be sent. */
 static void keep_bound(struct cluster_thread *t)
@@ -267,7 +260,7 @@ static void keep_bound(struct cluster_thread *t)
     const uint64_t limit = (uint64_t)atomic_load(&t->shared->backlog_limit);
     const uint64_t side = atomic_load(&t->shared->side_bytes) + counts_copied_bytes(t->shared->subscribers);
     const uint64_t resident = side + side / 4; /* with the unused parts of their pages */
-    const uint64_t allowed = allowed_bytes(t);
+    const uint64_t allowed = cluster_shrink(t, limit);
     const uint64_t room = resident < allowed ? allowed - resident : 0;
     while (t->log_bytes - t->unapplied_bytes > room) {
         struct replog *oldest = NULL;
@@ -280,12 +273,16 @@ static void keep_bound(struct cluster_thread *t)
     }
 }
 
+/* Half of the backlog may wait to be applied, and less on a node that is short of room. */
 static void steer_input(struct cluster_thread *t)
 {
-    const int64_t half = causal_needs_room(t) ? UNAPPLIED_MAX : (int64_t)allowed_bytes(t) / 2;
+    const uint64_t limit = (uint64_t)atomic_load(&t->shared->backlog_limit);
+    const int64_t most = causal_needs_room(t)
+                             ? UNAPPLIED_MAX
+                             : (int64_t)(limit / 2 - limit / 4 + cluster_shrink(t, limit / 4));
     const int64_t bytes = (int64_t)t->unapplied_bytes + atomic_load(&t->shared->parcel_bytes) +
                           atomic_load(&t->shared->unwritten_bytes);
-    const bool is_crowded = bytes > (half < UNAPPLIED_MAX ? half : UNAPPLIED_MAX) && !t->stop_us;
+    const bool is_crowded = bytes > (most < UNAPPLIED_MAX ? most : UNAPPLIED_MAX) && !t->stop_us;
     if (!is_crowded || !t->crowded_us) t->crowded_us = is_crowded ? t->now_us : 0;
     bool drops = is_crowded && t->now_us >= t->crowded_us + CROWDED_US;
     for (const struct replog *log = t->all_logs; log; log = log->next)

@@ -39,7 +39,7 @@ struct persist_shard {
     struct node *node;
     struct log_lane *lane;     /* NULL: the node keeps nothing */
     struct bitmap256 changed;  /* partitions, by the unit that runs */
-    int64_t queue_limit;       /* as of this iteration */
+    int64_t wait_bytes;        /* writes wait above this: queue_limit(), or less when short of room */
     uint64_t last_epoch;       /* of the operation that it committed last */
     uint64_t durable;          /* as it was when it looked last */
     uint64_t answered_durable; /* ... and at the last look at the clients that wait */
@@ -70,7 +70,6 @@ static void say(void *context, enum config_log level, const char *sentence)
 
 /* ---- records ---- */
 
-/* Writes wait above this, and earlier on a node that is short of room. */
 static int64_t queue_limit(const struct shard *shard)
 {
     return (int64_t)share_bytes(SHARE_WAL_QUEUE, shard_config(shard)->maxmemory_bytes);
@@ -236,7 +235,7 @@ static void commit(struct shard *shard, void *state)
         }
     }
     own->changed = (struct bitmap256){0};
-    if (UNLIKELY(queue_exceeds(shard, own->queue_limit))) backpressure_raise(shard, QUEUE_WAL);
+    if (UNLIKELY(queue_exceeds(shard, own->wait_bytes))) backpressure_raise(shard, QUEUE_WAL);
 }
 
 static void suspend(struct shard *shard, void *state, struct session_unit *unit)
@@ -513,8 +512,7 @@ static void look_at_limits(struct shard *shard, struct persist_shard *own, struc
         own->misconf = misconf;
         service_review_writes(shard);
     }
-    const int64_t limit = own->queue_limit =
-        (int64_t)resident_shrink((uint64_t)queue_limit(shard), resident_room_bytes(shard_node(shard)));
+    const int64_t limit = own->wait_bytes = (int64_t)resident_share_bytes(shard, SHARE_WAL_QUEUE);
     enum queue_level level = QUEUE_HAS_ROOM;
     /* Replicated writes get half as much again, so that clients cannot starve them. */
     if (UNLIKELY(queue_exceeds(shard, limit)))
@@ -643,7 +641,7 @@ static bool save(struct shard *shard, struct partition *partition, uint32_t roun
 {
     struct log *log = shard_node(shard)->log;
     struct log_saves *saves = shard_node(shard)->saves;
-    if (queue_exceeds(shard, own_state(shard)->queue_limit / 2)) return false; /* the rest is for writes */
+    if (queue_exceeds(shard, own_state(shard)->wait_bytes / 2)) return false; /* the rest is for writes */
     if (queue_exceeds(shard, QUEUE_BYTES) || !take_try(shard, partition)) return false;
     bool is_free = true;
     /* While the number of shards changes, another one may have done it by now. */

@@ -65,6 +65,18 @@ def all_nodes_of_consistent_write(t):
     overwrite_everywhere(t, 'consistent', 3)
 
 
+@suite.test
+def writes_wait_for_the_metadata_that_an_absent_member_holds_up(t):
+    with Cluster(t, 2, [*CACHE, '--topology', 'active-active']) as cluster:
+        server = cluster.nodes[1]
+        overwrite(server, [400], LIMIT_MB)
+        with cluster.nodes[2].suspended():
+            overwrite(server, [400], 3 * LIMIT_MB)
+            check_peak(server, 'small values', BACKLOG_MB)
+        wait_replicated(cluster)
+        check_members(cluster, 'after the absence')
+
+
 def overwrite_starved(writer, server):
     """The thread that returns freed pages to the kernel gets almost no CPU time."""
     overwrite(writer, SIZES[:1])

@@ -78,9 +78,7 @@ static void seal(const struct home_shard *own, struct home_log *log, bool has_se
 bool home_log_is_full(const struct home_shard *own)
 {
     const uint64_t bytes = atomic_load_explicit(&own->shared->queued_bytes, memory_order_relaxed);
-    const uint64_t share = share_bytes(SHARE_LANES, shard_config(own->shard)->maxmemory_bytes);
-    return bytes > HOME_WINDOW_BYTES ||
-           bytes > resident_shrink(share, resident_room_bytes(shard_node(own->shard)));
+    return bytes > HOME_WINDOW_BYTES || bytes > resident_share_bytes(own->shard, SHARE_LANES);
 }
 
 /* ---- operations ---- */
