@@ -399,14 +399,15 @@ static void on_process(struct process *m, enum process_event event)
     if (event == PROCESS_WIPED) copies_disk_is_wiped(m);
 }
 
-/* The archive has no member table, so a node that is its own only seed does not know to wait for the members
- * that it cannot reach (docs/reference/merge-limits.md). */
+/* The archive has no member table, so a restored node waits only for a while for members that are not among
+ * its seeds (docs/reference/merge-limits.md). */
 static void on_log(struct process *m, const char *line)
 {
-    if (!m->run->plan.settings.seeds || m->id != 1 || !strstr(line, "Restored in ")) return;
+    if (!strstr(line, membership_cause_text(CAUSE_PRESUMED_GONE))) return;
     FOR_PROCESSES(other, m->run) {
-        const bool is_in_reach = other->up && nemesis_are_linked(m, other, run_now_us(m->run));
-        if (other != m && other->life && !process_is_gone(other) && !is_in_reach) ledger_note_forgetting(other);
+        char name[16];
+        snprintf(name, sizeof name, "Node %d:", other->id);
+        if (strstr(line, name) && !process_is_gone(other)) ledger_note_forgetting(other);
     }
 }
 

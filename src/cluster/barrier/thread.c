@@ -35,7 +35,8 @@ static void look_at_peers(struct cluster_thread *t, struct barrier_facts *facts)
 {
     struct barrier_state *state = t->barrier;
     struct bitmap256 covered = {0};
-    facts->members = t->status->nodes | t->status->presumed | node_id_bit(t->shared->node);
+    facts->members = t->status->nodes | node_id_bit(t->shared->node);
+    if (!t->status->has_all_seeds) facts->members |= t->status->presumed; /* one of them may be that seed */
     for (const struct cluster_link *link = t->links; link; link = link->next)
         if (link->state == LINK_OPEN) facts->members |= node_id_bit(link->log->node);
     for (unsigned node = 1; node < ORIGIN_NODES; node++) {

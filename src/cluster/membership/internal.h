@@ -15,6 +15,7 @@ enum timeout_ms {
     BACKOFF_MAX_MS = 2000,    /* ... up to this */
     FORGOTTEN_DIAL_MS = 5000, /* two groups that forgot each other must still meet again */
     SEED_RECHECK_MS = 30000,  /* the name of a seed may stand for another node by now */
+    RETURN_MS = 30000,        /* after the start, for members that only the data names to dial this node */
     MEET_MS = 5000,           /* so long MEET tries again */
     REROUTE_MS = 1000,        /* without progress, before another relay is tried */
     STALL_MS = 3000,          /* without progress, before a repair */
@@ -36,7 +37,7 @@ enum timeout_ms {
 #define LINKS_MAX     256
 #define RELAYS_MAX    128
 #define ROUTES_MAX    (LINKS_MAX + RELAYS_MAX)
-#define EFFECTS_MAX   (3 * LINKS_MAX + 2 * ROUTES_MAX + 2 * TARGETS_MAX + 3 * ORIGIN_NODES)
+#define EFFECTS_MAX   (3 * LINKS_MAX + 2 * ROUTES_MAX + 2 * TARGETS_MAX + 4 * ORIGIN_NODES)
 
 /* Somebody to dial. */
 struct target {
@@ -92,7 +93,7 @@ struct membership {
     struct membership_options options;
     int64_t now_ms, caller_ms; /* its own time, which never leaps and is never 0, and the caller's */
     uint64_t restorers;        /* those of ON_LOADED that it has not been linked with yet */
-    int64_t start_ends_ms, claim_after_ms, report_after_ms, behind_until_ms, anti_entropy_ms;
+    int64_t start_ends_ms, serving_ms, claim_after_ms, report_after_ms, behind_until_ms, anti_entropy_ms;
     int64_t confirmed_ms[ORIGIN_NODES];
     struct member_address announced;
     char observed_host[MEMBER_ADDRESS_HOST_MAX];

@@ -42,6 +42,7 @@ static void enter(struct membership *m, enum membership_state state)
     m->status.state = state;
     m->generation++;
     if (state != MEMBERSHIP_SERVING) return;
+    m->serving_ms = m->now_ms;
     if (!m->status.table.cluster_id) m->status.table.cluster_id = m->options.cluster_id;
     emit(m, DO_SERVE, NULL);
 }
@@ -264,6 +265,12 @@ static bool is_alone(const struct membership *m, uint64_t nodes)
     return true;
 }
 
+static void report_each(struct membership *m, enum membership_cause cause, uint64_t nodes)
+{
+    for (unsigned node = 1; node < ORIGIN_NODES; node++)
+        if (nodes & node_bit(node)) report(m, cause, node, NULL);
+}
+
 /* Before the first repair any node ID may be a member that this node has not heard of, so nothing is stable.
  * The bound on memory holds even then: those IDs are silent like any other. */
 static void update_status(struct membership *m)
@@ -279,9 +286,13 @@ static void update_status(struct membership *m)
     status->has_other_seed = false;
     for (unsigned i = 0; i < m->options.seed_count; i++)
         status->has_other_seed |= m->targets[FIRST_SEED + i].origin != status->origin;
-    /* The archive has no member table. A node that only the data names may be the seed that is silent. */
-    const uint64_t known = nodes | status->linked | self;
-    status->presumed = status->has_all_seeds ? 0 : m->writers & ~known & ~status->forgotten;
+    /* The archive has no member table. A node that only the data names may be a seed that is silent, or may
+     * be about to dial. It may also have been replaced long ago. */
+    const uint64_t known = nodes | status->linked | self, unknown = m->writers & ~known & ~status->forgotten;
+    const bool is_serving = status->state == MEMBERSHIP_SERVING;
+    const bool gives_up = status->has_all_seeds && is_serving && has_passed(m, m->serving_ms, RETURN_MS);
+    if (gives_up) report_each(m, CAUSE_PRESUMED_GONE, status->presumed & unknown);
+    status->presumed = gives_up ? 0 : unknown;
     uint64_t members = m->has_repaired || alone ? known | status->presumed : UINT64_MAX;
     for (unsigned node = 0; m->is_over_backlog && node < ORIGIN_NODES; node++)
         if (has_passed(m, m->confirmed_ms[node], SILENCE_MS)) silent |= node_bit(node) & members & ~self;
@@ -290,7 +301,7 @@ static void update_status(struct membership *m)
     status->members = members;
     status->silent = silent;
 
-    if (status->state != MEMBERSHIP_SERVING)
+    if (!is_serving)
         status->health = MEMBERSHIP_STARTING;
     else if (!status->linked && !alone)
         status->health = MEMBERSHIP_CUT_OFF;
@@ -300,13 +311,11 @@ static void update_status(struct membership *m)
     if (m->now_ms < m->report_after_ms) return;
     m->report_after_ms = m->now_ms + HEARTBEAT_MS;
     /* An origin can be heard of a moment before its node's entry. */
-    for (uint64_t left = status->presumed & m->was_presumed; left; left &= left - 1)
-        report(m, CAUSE_PRESUMED_MEMBER, (unsigned)__builtin_ctzll(left), NULL);
-    m->was_presumed = status->state == MEMBERSHIP_SERVING ? status->presumed : 0;
+    report_each(m, CAUSE_PRESUMED_MEMBER, status->presumed & m->was_presumed);
+    m->was_presumed = is_serving && !status->has_all_seeds ? status->presumed : 0;
     nodes |= status->presumed;
     if (silent && !(silent & nodes)) report(m, CAUSE_SILENT_MEMBER, 0, NULL);
-    for (unsigned node = 1; node < ORIGIN_NODES; node++)
-        if (silent & nodes & node_bit(node)) report(m, CAUSE_SILENT_MEMBER, node, NULL);
+    report_each(m, CAUSE_SILENT_MEMBER, silent & nodes);
     if (status->state == MEMBERSHIP_WAITING && !m->repair.link && m->now_ms >= m->start_ends_ms)
         report(m, CAUSE_WAITS_FOR_DATA, 0, NULL);
     if (status->state != MEMBERSHIP_SERVING && links_have_old_member(m))

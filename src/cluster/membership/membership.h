@@ -99,6 +99,7 @@ enum membership_cause {
     CAUSE_NEEDS_SITE,
     CAUSE_SILENT_MEMBER,
     CAUSE_PRESUMED_MEMBER,
+    CAUSE_PRESUMED_GONE,
     CAUSE_TLS, /* the caller finds it, and reports it */
     CAUSE_COUNT,
 };

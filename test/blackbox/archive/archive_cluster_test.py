@@ -204,12 +204,27 @@ def a_restored_node_without_other_seeds_replaces_no_increment(t):
     with cluster:
         cluster.first = [1]
         cluster.add(1, *HASTY)
+        says(cluster.nodes[1], b'Node 2: It was a member before a restore, and has not returned')
         cluster.wait_stable()
         increment(cluster, 1, 100)
         cluster.nodes[2] = survivor.start()
         cluster.settle()
         cluster.wait_stable()
         equal([totals(s) for s in cluster.nodes.values()], [[b'122', b'[122]']] * 2)
+
+
+@suite.test
+def a_restored_node_without_other_seeds_keeps_a_deletion_for_a_member_that_dials_late(t):
+    cluster, survivor = lose_all_but_the_last(t, Bucket(t, *LEASE), 2)
+    with cluster:
+        cluster.first = [1]
+        s = cluster.add(1, *HASTY)
+        equal(call(s, 'DEL', 'deleted'), 1)
+        wait_until(lambda: cluster.info(1)['cluster_horizon_held_by'] == '2', 60, 'it waits for node 2')
+        cluster.nodes[2] = survivor.start()
+        cluster.settle()
+        cluster.wait_stable()
+        equal([call(s, 'GET', 'deleted') for s in cluster.nodes.values()], [b'10'] * 2)
 
 
 @suite.test
