@@ -31,7 +31,7 @@
  *     as large too, so they do not.
  *  F6 After a reset of its link, a proxy starts no command before the entry node has answered it again.
  *
- * Tests: test/blackbox/placement/forwarding_test.py. */
+ * Tests: test/blackbox/placement/forwarding_test.py, test/unit/cluster/own_writes_test.c. */
 #ifndef WEFT_CLUSTER_FORWARD_FORWARD_H
 #define WEFT_CLUSTER_FORWARD_FORWARD_H
 

@@ -265,7 +265,7 @@ void writes_end_settling(const struct forward_shard *own, struct forward_client 
              p = bitmap_next(&window->partitions, (unsigned)p + 1)) {
             const uint64_t newcomers = forward_holders(own, (unsigned)p) & ~awaited & ~forward_bit(node);
             if (client->writers[p] != node) continue;
-            if (newcomers && !MUTANT(forward_trusts_new_holder))
+            if (newcomers)
                 bitmap_drop(&client->kept_writers, (unsigned)p); /* it waits again */
             else
                 forget_writer(client, (unsigned)p);
@@ -281,7 +281,7 @@ static void recall_writer(struct forward_client *client, unsigned node, struct b
 
 void writes_recall(const struct forward_shard *own, const struct bitmap256 *partitions)
 {
-    if (bitmap_is_empty(partitions) || MUTANT(forward_trusts_new_holder)) return;
+    if (bitmap_is_empty(partitions)) return;
     for (struct session *s = shard_sessions(own->shard); s; s = s->all_next) {
         struct forward_client *client = s->relay ? forward_client_of(s) : NULL;
         if (!client) continue;
