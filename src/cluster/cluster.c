@@ -9,7 +9,6 @@
 #include "config/config_text.h"
 #include "cluster/link/seeds.h"
 #include "shard/pubsub/counts.h"
-#include "shard/resident.h"
 
 #define SPARES_US    50000   /* so long after the last frame, the lanes keep their spare memory */
 #define LEAVE_US     2000000 /* a node that stops waits so long for peers that make no progress */
@@ -472,7 +471,8 @@ void cluster_destroy(struct cluster *cluster)
     free(cluster);
 }
 
-uint64_t cluster_shrink(const struct cluster_thread *t, uint64_t bytes)
+uint64_t cluster_allowance(const struct cluster_thread *t, enum allowance use)
 {
-    return resident_shrink(bytes, t->host.room_bytes(t->host.context));
+    return allowance_bytes(use, (uint64_t)atomic_load(&t->shared->backlog_limit),
+                           t->host.room_bytes(t->host.context));
 }

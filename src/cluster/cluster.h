@@ -267,6 +267,7 @@ struct cluster {
     _Atomic uint64_t members, silent, away, presumed;
     _Atomic uint32_t members_round;     /* rises after these three have changed */
     _Atomic uint32_t drop_round;        /* rises when batches that wait have to be dropped */
+    _Atomic bool is_crowded;            /* so much input waits for the shards that links pause */
     _Atomic uint64_t first_exchange;    /* receivers with a lower number are cancelled */
     _Atomic uint64_t joinable_exchange; /* tied exchanges up to this number may join (repair/pass.c) */
     _Atomic bool has_full_lane;         /* a shard's writes wait for the next frame */

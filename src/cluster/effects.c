@@ -114,7 +114,7 @@ static void report(struct cluster_thread *t, const struct membership_effect *eff
     else if (effect->cause == CAUSE_SILENT_MEMBER)
         cluster_complain(
             t, "This node has reached no member since its start, and the metadata of its changes has "
-               "outgrown cluster-backlog-size, so it compacts alone. Check cluster-seeds");
+               "outgrown its part of cluster-backlog-size, so it compacts alone. Check cluster-seeds");
     else
         cluster_complain(t, "%s", text);
 }

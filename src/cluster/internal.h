@@ -14,6 +14,7 @@
 #include "cluster/link/tunnel.h"
 #include "cluster/protocols.h"
 #include "cluster/state_write.h"
+#include "cluster/stream/allowance.h"
 #include "cluster/stream/fences.h"
 #include "cluster/stream/missed.h"
 #include "cluster/stream/wal_sync.h"
@@ -373,7 +374,7 @@ static inline int64_t cluster_poll_if(const struct cluster_thread *t, bool is_wa
 }
 
 /* ---- cluster.c ---- */
-uint64_t cluster_shrink(const struct cluster_thread *t, uint64_t bytes); /* resident_shrink(), as of now */
+uint64_t cluster_allowance(const struct cluster_thread *t, enum allowance use); /* as of now */
 void cluster_say(struct cluster_thread *t, enum config_log level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 void cluster_visit(struct cluster_thread *t, struct bitmap256 partitions); /* has the shards look at them */

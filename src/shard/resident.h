@@ -7,7 +7,8 @@
  *
  * - The heap is trimmed whenever it has gained free pages. Otherwise that is done every ten seconds.
  * - Writes and defragmentation wait while freed pages pile up, since both fill new ones.
- * - Unused pages, the WAL's queue and a member's queues get smaller bounds (resident_shrink).
+ * - Unused pages, the WAL's queue and a member's queues get smaller bounds (resident_shrink, and
+ *   cluster/stream/allowance.h).
  *
  * Nothing is evicted or refused for this. If /proc cannot be read, the last measurement stands. Before the
  * first, and so in the simulator, there is ample room.

@@ -37,7 +37,7 @@ static const char *const texts[CAUSE_COUNT] = {
     [CAUSE_NEEDS_SITE] = ("The other members have a cluster-site, so this node does not serve without one. "
                           "Set it, and restart the node"),
     [CAUSE_SILENT_MEMBER] =
-        ("It confirms no changes, and their metadata has outgrown cluster-backlog-size, so "
+        ("It confirms no changes, and their metadata has outgrown its part of cluster-backlog-size, so "
          "compaction goes on without it. Bring it back, or use CLUSTER FORGET"),
     [CAUSE_PRESUMED_MEMBER] =
         ("It was a member before the restore, and may be a seed that has not answered, so compaction "

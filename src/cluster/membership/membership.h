@@ -45,7 +45,7 @@
  *  1. At most one link is open to an origin, and none to this node's own.
  *  2. Every route has an open link, and an origin with an open link has a route.
  *  3. At most one repair runs, over an open link.
- *  4. Compaction leaves out a member only after the side table has outgrown the backlog size.
+ *  4. Compaction leaves out a member only after the side table has outgrown its part of the backlog.
  *  5. This node raises the table's `rules` only to a protocol that all members speak, or that its data needs
  *     (protocol.h).
  *

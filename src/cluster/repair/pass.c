@@ -267,11 +267,15 @@ static bool start_exchange(struct cluster_thread *t, unsigned p)
 static unsigned find_window(const struct cluster_thread *t)
 {
     const struct repair_pass *pass = &t->repair;
-    const int64_t room = (int64_t)cluster_shrink(t, (uint64_t)atomic_load(&t->shared->backlog_limit) / 4);
+    const int64_t room = (int64_t)cluster_allowance(t, ALLOWANCE_REPAIR);
     const unsigned ended = pass->exchanges + bitmap_count(&pass->staged);
     if (atomic_load(&t->shared->staged_bytes) > room) return 1;
     const unsigned size_bits = pass->link->peer_condition.size_bits;
-    if (!link_is_long(pass->link)) return (unsigned)cluster_shrink(t, EXCHANGES_LEAST);
+    if (!link_is_long(pass->link)) {
+        const uint64_t most =
+            allowance_bytes(ALLOWANCE_REPAIR, (uint64_t)atomic_load(&t->shared->backlog_limit), 0);
+        return 1 + (unsigned)((double)room / (double)most * (EXCHANGES_LEAST - 1));
+    }
     if (ended < EXCHANGES_LEAST / 2 && !size_bits) return EXCHANGES_LEAST;
     const uint64_t bytes_each =
         ended < EXCHANGES_LEAST / 2

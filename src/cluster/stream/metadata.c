@@ -19,17 +19,15 @@ void metadata_observe(struct metadata_state *state, int64_t now_us, uint64_t byt
         state->phase = METADATA_GAVE_UP;
 }
 
-/* Near the bound, up to half of the backlog is left to frames and repairs. Writes wait only an eighth above
- * the limit, so metadata that grows slowly never holds them up. */
 static void tick(struct cluster_thread *t)
 {
-    const uint64_t backlog = (uint64_t)atomic_load(&t->shared->backlog_limit);
     const uint64_t bytes = atomic_load(&t->shared->side_bytes);
-    const uint64_t shrunk = cluster_shrink(t, backlog);
-    const uint64_t limit = shrunk > backlog / 2 ? shrunk : backlog / 2;
-    cluster_tell(t, (struct membership_event){.kind = ON_SIDE_BYTES, .bytes = bytes, .backlog_bytes = limit});
+    cluster_tell(t, (struct membership_event){.kind = ON_SIDE_BYTES,
+                                              .bytes = bytes,
+                                              .backlog_bytes = cluster_allowance(t, ALLOWANCE_METADATA)});
     const enum metadata_phase before = t->metadata->phase;
-    metadata_observe(t->metadata, t->now_us, bytes, limit + backlog / 8, shrunk < backlog);
+    metadata_observe(t->metadata, t->now_us, bytes, cluster_allowance(t, ALLOWANCE_METADATA_FULL),
+                     t->host.room_bytes(t->host.context) < 0);
     atomic_store(&t->shared->has_full_metadata, t->metadata->phase == METADATA_STOPS_WRITES);
     if (t->metadata->phase == METADATA_GAVE_UP && before != METADATA_GAVE_UP)
         cluster_notify(t, 0, CONFIG_LOG_WARNING,

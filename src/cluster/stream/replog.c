@@ -1,12 +1,12 @@
 /* Replication logs: the recent frames of each origin, and how far each origin is complete here.
  *
  * A frame stays until it has been applied here, is complete on all members, and has been sent to all that
- * follow its origin. Beyond `cluster-backlog-size` the oldest applied frames go regardless. */
+ * follow its origin. Beyond `cluster-backlog-size` applied frames go regardless. */
 #include "cluster/internal.h"
 
 #include "shard/pubsub/counts.h"
 
-#define UNAPPLIED_MAX  (64 << 20) /* bytes; at most half the backlog */
+#define UNAPPLIED_MAX  (64 << 20) /* bytes */
 #define CROWDED_US     250000     /* so long peers are held up before waiting batches are dropped */
 #define STUCK_US       30000000   /* ... or so long one frame may wait */
 #define ORPHAN_US      10000000   /* so long a frame of an ended origin may wait to become complete */
@@ -253,37 +253,50 @@ static bool serves_only_absent(const struct cluster_thread *t, const struct repl
     return away && position <= least_complete(t, log, away) && position <= least_sent(t, log);
 }
 
-/* Side tables and subscriber counts come first: losing a frame costs only a repair. A quarter of the limit
- * always remains for the members that are present. A frame of any size gets its chance to be sent. */
+/* The log with the oldest applied frame. A frame of any size gets its chance to be sent. */
+static struct replog *find_oldest(const struct cluster_thread *t, bool must_be_sent)
+{
+    struct replog *oldest = NULL;
+    int64_t oldest_us = t->now_us;
+    for (struct replog *log = t->all_logs; log; log = log->next) {
+        const struct frame *first = log->applied ? replog_at(log, 0) : NULL;
+        if (!first || first->made_us >= oldest_us) continue;
+        if (must_be_sent && first->position > least_sent(t, log)) continue;
+        oldest = log;
+        oldest_us = first->made_us;
+    }
+    return oldest;
+}
+
+/* Side tables and subscriber counts come first: losing a frame costs only a repair. That repair is certain if
+ * a link has yet to send the frame, so those go last. Some frames always remain for the present members. */
 static void keep_bound(struct cluster_thread *t)
 {
-    const uint64_t limit = (uint64_t)atomic_load(&t->shared->backlog_limit);
     const uint64_t side = atomic_load(&t->shared->side_bytes) + counts_copied_bytes(t->shared->subscribers);
-    const uint64_t resident = side + side / 4; /* with the unused parts of their pages */
-    const uint64_t allowed = cluster_shrink(t, limit);
+    const uint64_t resident = allowance_metadata_resident(side);
+    const uint64_t allowed = cluster_allowance(t, ALLOWANCE_HISTORY);
+    const uint64_t least = cluster_allowance(t, ALLOWANCE_FRAMES);
     const uint64_t room = resident < allowed ? allowed - resident : 0;
     while (t->log_bytes - t->unapplied_bytes > room) {
-        struct replog *oldest = NULL;
-        for (struct replog *log = t->all_logs; log; log = log->next)
-            if (log->applied && (!oldest || replog_at(log, 0)->made_us < replog_at(oldest, 0)->made_us))
-                oldest = log;
-        if (!oldest || replog_at(oldest, 0)->made_us == t->now_us) return;
-        if (t->log_bytes - t->unapplied_bytes <= limit / 4 && !serves_only_absent(t, oldest)) return;
+        struct replog *oldest = find_oldest(t, true);
+        if (!oldest && !(oldest = find_oldest(t, false))) return;
+        if (t->log_bytes - t->unapplied_bytes <= least && !serves_only_absent(t, oldest)) return;
         remove_first(t, oldest, true);
     }
 }
 
-/* Half of the backlog may wait to be applied, and less on a node that is short of room. */
 static void steer_input(struct cluster_thread *t)
 {
-    const uint64_t limit = (uint64_t)atomic_load(&t->shared->backlog_limit);
-    const int64_t most = causal_needs_room(t)
-                             ? UNAPPLIED_MAX
-                             : (int64_t)(limit / 2 - limit / 4 + cluster_shrink(t, limit / 4));
+    const int64_t most =
+        causal_needs_room(t) ? UNAPPLIED_MAX : (int64_t)cluster_allowance(t, ALLOWANCE_INPUT);
     const int64_t bytes = (int64_t)t->unapplied_bytes + atomic_load(&t->shared->parcel_bytes) +
                           atomic_load(&t->shared->unwritten_bytes);
     const bool is_crowded = bytes > (most < UNAPPLIED_MAX ? most : UNAPPLIED_MAX) && !t->stop_us;
-    if (!is_crowded || !t->crowded_us) t->crowded_us = is_crowded ? t->now_us : 0;
+    if (is_crowded != (t->crowded_us != 0)) {
+        t->crowded_us = is_crowded ? t->now_us : 0;
+        atomic_store(&t->shared->is_crowded, is_crowded);
+        if (is_crowded && t->repair.is_anti_entropy) cluster_visit(t, t->repair.running); /* they give way */
+    }
     bool drops = is_crowded && t->now_us >= t->crowded_us + CROWDED_US;
     for (const struct replog *log = t->all_logs; log; log = log->next)
         drops |= log->applied < log->count && t->now_us >= replog_at(log, log->applied)->made_us + STUCK_US;

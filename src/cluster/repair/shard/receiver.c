@@ -300,12 +300,16 @@ static void run_staged(struct peers_shard *own, unsigned p)
     }
 }
 
-static bool is_in_the_way(const struct cluster_partition *part)
+/* A comparison can be repeated later. On a crowded node the link that it needs is paused, and the changes that
+ * wait behind it would be dropped, which costs a repair. */
+static bool is_in_the_way(const struct cluster *cluster, const struct cluster_partition *part)
 {
     const struct parcel *first = part->receiver->first;
-    return first->kind == PARCEL_COMPARE && part->receiver->status < REPAIR_STAGED &&
-           ((first->yields_to_clients && first->needs_idle && part->queues) ||
-            (first->yields_to_clients && peers_repair_holds_writes(part)));
+    if (first->kind != PARCEL_COMPARE || part->receiver->status >= REPAIR_STAGED) return false;
+    if (part->queues && atomic_load(&cluster->is_crowded) && !MUTANT(comparison_holds_crowded_node))
+        return true;
+    return first->yields_to_clients &&
+           ((first->needs_idle && part->queues) || peers_repair_holds_writes(part));
 }
 
 static enum peers_progress compare(struct peers_shard *own, unsigned p, int64_t until_us)
@@ -332,7 +336,7 @@ static enum peers_progress compare(struct peers_shard *own, unsigned p, int64_t 
     }
     const enum peers_progress progress = step_receiver(own, exchange, until_us);
     exchange_flush(own, exchange);
-    if (is_in_the_way(part)) {
+    if (is_in_the_way(own->cluster, part)) {
         peers_receiver_skip(own, part);
         return PEERS_IDLE;
     }

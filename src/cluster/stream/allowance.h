@@ -1,0 +1,32 @@
+/* Divides `cluster-backlog-size` among what a member holds for its peers.
+ *
+ * With room to spare, each use may take much of it, since they seldom peak together and the headroom covers
+ * the rest. As the node runs short of room (shard/resident.h), all allowances fall in step, until they add up
+ * to no more than the whole.
+ *
+ * Pure. Tests: test/unit/cluster/allowance_test.c, test/blackbox/memory/resident_test.py. */
+#ifndef WEFT_CLUSTER_STREAM_ALLOWANCE_H
+#define WEFT_CLUSTER_STREAM_ALLOWANCE_H
+
+#include <stdint.h>
+
+enum allowance {
+    ALLOWANCE_HISTORY,       /* applied frames go once they and the metadata together take more ... */
+    ALLOWANCE_FRAMES,        /* ... but so much stays of those that a present member lacks */
+    ALLOWANCE_INPUT,         /* frames and parcels that wait for a shard; beyond it links pause */
+    ALLOWANCE_REPAIR,        /* the exchanges of a repair */
+    ALLOWANCE_METADATA,      /* beyond it, compaction leaves out silent members */
+    ALLOWANCE_METADATA_FULL, /* beyond it, writes wait (metadata.h) */
+    ALLOWANCE_COUNT,
+};
+
+/* `room_bytes` is that of resident_room_bytes(). */
+uint64_t allowance_bytes(enum allowance use, uint64_t backlog_bytes, int64_t room_bytes);
+
+/* What so much metadata takes with the unused parts of its pages. */
+static inline uint64_t allowance_metadata_resident(uint64_t bytes)
+{
+    return bytes + bytes / 4;
+}
+
+#endif
