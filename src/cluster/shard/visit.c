@@ -88,7 +88,7 @@ static void collect(struct peers_shard *own, unsigned p)
     own->lane->wakes |= shared_drop_last(&cluster->collect, p);
 }
 
-/* A pass that is not due yet is asked for again by the next report. */
+/* A pass that is not due yet is asked for again by the next report. While writes wait, each is due. */
 static enum peers_progress compact(struct peers_shard *own, unsigned p, bool is_wanted, int64_t until_us)
 {
     struct cluster_partition *part = &own->cluster->partitions[p];
@@ -97,7 +97,8 @@ static enum peers_progress compact(struct peers_shard *own, unsigned p, bool is_
         shared_drop(&own->cluster->compact, p);
         is_wanted = true;
     }
-    if (!part->is_compacting && (!is_wanted || now_us < part->compacts_after_us)) return PEERS_IDLE;
+    const bool rests = now_us < part->compacts_after_us && !atomic_load(&own->cluster->has_full_metadata);
+    if (!part->is_compacting && (!is_wanted || rests)) return PEERS_IDLE;
     if (!part->is_compacting) part->records_at_pass = crdt_side_records(part->crdt);
     do {
         part->is_compacting = crdt_compact(part->crdt, COMPACT_WORK);
