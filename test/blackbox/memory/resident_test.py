@@ -75,6 +75,21 @@ def writes_wait_for_the_metadata_that_an_absent_member_holds_up(t):
             check_peak(server, 'small values', BACKLOG_MB)
         wait_replicated(cluster)
         check_members(cluster, 'after the absence')
+        true(b'Writes have waited' not in server.log(), 'compaction has ended each wait')
+
+
+@suite.test
+def metadata_is_bounded_over_a_slow_line_beside_home_keys_and_during_a_copy(t):
+    with Cluster(t, 3, [*CACHE, '--cluster-home-keys', 'home:*']) as cluster:
+        server = cluster.nodes[1]
+        cluster.network.delay_between({1: 'a', 2: 'b', 3: 'b'}, 0.04)
+        cluster.lose(3)
+        overwrite(server, [400], 2 * LIMIT_MB)
+        wait_until(lambda: server.conn().call('SET', 'home:key', 1) == ('+', b'OK'), 60, 'there is a home')
+        cluster.add(3, settles=False)
+        overwrite(server, [400], LIMIT_MB)
+        wait_replicated(cluster)
+        check_members(cluster, 'small values')
 
 
 def overwrite_starved(writer, server):
