@@ -312,7 +312,7 @@ static void update_status(struct membership *m)
     m->report_after_ms = m->now_ms + HEARTBEAT_MS;
     /* An origin can be heard of a moment before its node's entry. */
     report_each(m, CAUSE_PRESUMED_MEMBER, status->presumed & m->was_presumed);
-    m->was_presumed = is_serving && !status->has_all_seeds ? status->presumed : 0;
+    m->was_presumed = is_serving ? status->presumed : 0;
     nodes |= status->presumed;
     if (silent && !(silent & nodes)) report(m, CAUSE_SILENT_MEMBER, 0, NULL);
     report_each(m, CAUSE_SILENT_MEMBER, silent & nodes);

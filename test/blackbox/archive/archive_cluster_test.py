@@ -220,7 +220,7 @@ def a_restored_node_without_other_seeds_keeps_a_deletion_for_a_member_that_dials
         cluster.first = [1]
         s = cluster.add(1, *HASTY)
         equal(call(s, 'DEL', 'deleted'), 1)
-        wait_until(lambda: cluster.info(1)['cluster_horizon_held_by'] == '2', 60, 'it waits for node 2')
+        says(s, b'Node 2: It was a member before the restore, so compaction waits for it')
         cluster.nodes[2] = survivor.start()
         cluster.settle()
         cluster.wait_stable()
