@@ -55,15 +55,35 @@ static int kind_of(const struct run *run, const struct probe *probe)
 
 /* ---- replies ---- */
 
+static const struct copy *copy_at(const struct probe *probe, const struct process *holder)
+{
+    return &placed(holder)->copies[holder->run->plan.settings.ledger + kind_of(holder->run, probe)];
+}
+
+static bool has_write(const struct probe *probe, const struct process *holder)
+{
+    return copy_at(probe, holder)->live.times[probe->written_dot.start] >= probe->written_dot.time;
+}
+
+static bool can_reach(const struct probe *probe, const struct process *holder)
+{
+    const int64_t since_us = probe->written_us - BOUND_US;
+    return nemesis_is_sound(holder, probe->written_us) && nemesis_is_sound(probe->app.process, since_us) &&
+           nemesis_are_linked(probe->app.process, holder, since_us);
+}
+
+/* A holder that has handed the write over can take the partition back without it, if it is cut off. */
 static bool is_holder_in_reach(const struct probe *probe)
 {
-    const struct run *run = probe->holder->run;
-    const int64_t since_us = probe->written_us - BOUND_US;
-    const int tag = run->plan.settings.ledger + kind_of(run, probe);
-    return nemesis_is_sound(probe->holder, probe->written_us) &&
-           nemesis_is_sound(probe->app.process, since_us) &&
-           nemesis_are_linked(probe->app.process, probe->holder, since_us) &&
-           placed(probe->holder)->copies[tag].state == HOLDING_SERVES;
+    const struct copy *copy = copy_at(probe, probe->holder);
+    if (!can_reach(probe, probe->holder) || copy->state != HOLDING_SERVES) return false;
+    if (copy->sealed_us < probe->written_us || has_write(probe, probe->holder)) return true;
+    bool is_held = false;
+    FOR_RUNNING(other, probe->holder->run) {
+        if (has_write(probe, other) && can_reach(probe, other)) return true;
+        is_held |= has_write(probe, other);
+    }
+    return !is_held;
 }
 
 /* The holder has handed the partition over since the write, and faults have destroyed all its copies. */
