@@ -714,7 +714,8 @@ bool writes_settle(struct forward_shard *own, struct forward_client *client,
 void writes_end_settling(const struct forward_shard *own, struct forward_client *client, uint64_t nodes,
                          const struct slice *replies);
 /* These partitions have a new holder, which may lack writes that all the others have confirmed. */
-void writes_recall(const struct forward_shard *own, const struct bitmap256 *partitions);
+void writes_recall(const struct forward_shard *own, struct forward_client *client,
+                   const struct bitmap256 *partitions);
 /* The node of the client's last write to this partition, if that can still run its commands; or 0. */
 unsigned writes_usable_writer(const struct forward_shard *own, const struct forward_client *client,
                               unsigned partition);

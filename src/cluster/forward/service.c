@@ -166,7 +166,9 @@ static void begin(struct shard *shard)
     if (!shard_config(shard)->cluster_enabled) shard_context(shard)->unrouted = shard_context(shard)->local;
     own->has_new_map = is_engaged;
     tracked_reads_follow_map(own);
-    if (is_engaged) writes_recall(own, &peers->has_new_holder);
+    const bool recalls = is_engaged && !bitmap_is_empty(&peers->has_new_holder);
+    for (struct session *s = recalls ? shard_sessions(shard) : NULL; s; s = s->all_next)
+        if (s->relay) writes_recall(own, forward_client_of(s), &peers->has_new_holder);
     peers->has_new_holder = (struct bitmap256){0};
 }
 

@@ -279,17 +279,13 @@ static void recall_writer(struct forward_client *client, unsigned node, struct b
         if (!client->writers[p]) client->writers[p] = (uint8_t)node;
 }
 
-void writes_recall(const struct forward_shard *own, const struct bitmap256 *partitions)
+void writes_recall(const struct forward_shard *own, struct forward_client *client,
+                   const struct bitmap256 *partitions)
 {
-    if (bitmap_is_empty(partitions)) return;
-    for (struct session *s = shard_sessions(own->shard); s; s = s->all_next) {
-        struct forward_client *client = s->relay ? forward_client_of(s) : NULL;
-        if (!client) continue;
-        recall_writer(client, own->self, bitmap_and(s->written, *partitions));
-        for (const struct forward_writes *w = client->writes; w < client->writes + client->write_count; w++)
-            if (can_ask(own, w))
-                recall_writer(client, origin_node(w->origin), bitmap_and(w->partitions, *partitions));
-    }
+    recall_writer(client, own->self, bitmap_and(client->session->written, *partitions));
+    for (const struct forward_writes *w = client->writes; w < client->writes + client->write_count; w++)
+        if (can_ask(own, w))
+            recall_writer(client, origin_node(w->origin), bitmap_and(w->partitions, *partitions));
 }
 
 bool writes_settle(struct forward_shard *own, struct forward_client *client,

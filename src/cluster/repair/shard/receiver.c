@@ -300,8 +300,8 @@ static void run_staged(struct peers_shard *own, unsigned p)
     }
 }
 
-/* A comparison can be repeated later. On a crowded node the link that it needs is paused, and the changes that
- * wait behind it would be dropped, which costs a repair. */
+/* A comparison can be repeated later. On a crowded node the link that it needs is paused, and the changes
+ * that wait behind it would be dropped, which costs a repair. */
 static bool is_in_the_way(const struct cluster *cluster, const struct cluster_partition *part)
 {
     const struct parcel *first = part->receiver->first;
