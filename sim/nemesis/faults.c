@@ -391,6 +391,14 @@ static void expect_repairs(const struct step *s)
         run_fail(s->run, ORACLE_COST, NULL, "node %d has completed %d repairs", s->node->id, repairs);
 }
 
+static void expect_unsettled(const struct step *s)
+{
+    if (!s->node->up || !s->node->node->cluster) return;
+    const int64_t keys = (int64_t)atomic_load(&s->node->node->cluster->side_records);
+    if (keys < s->numbers[0] || keys > s->numbers[1])
+        run_fail(s->run, ORACLE_COST, NULL, "node %d has metadata for %lld keys", s->node->id, (long long)keys);
+}
+
 /* ---- the table ---- */
 
 static const struct verb {
@@ -444,6 +452,7 @@ static const struct verb {
     {"expect-no-home", "", expect_no_home, true, "no node has the lease"},
     {"expect-losses", "COUNT", expect_losses, true, "the sum of cluster_home_losses"},
     {"expect-repairs", "NODES COUNT", expect_repairs, true, "cluster_copies_taken of each node"},
+    {"expect-unsettled", "NODES LEAST MOST", expect_unsettled, true, "cluster_unsettled_keys of each node"},
 };
 _Static_assert(ARRAY_LEN(verbs) <= SCRIPT_VERBS_MAX, "a counter for each");
 

@@ -94,7 +94,7 @@ struct cluster_partition {
     struct frame_batch *queues; /* the batches that wait, in one queue for each origin */
     uint32_t drop_round, members_round;
     uint64_t records_at_pass;
-    int64_t compacts_after_us;
+    int64_t compacts_after_us, compaction_backoff_us;
     struct repair_tree *tree;          /* NULL before its first repair */
     struct cluster_exchange *receiver; /* or NULL */
     struct cluster_exchange *sources;
@@ -266,8 +266,8 @@ struct cluster {
     _Atomic uint64_t checking; /* node IDs */
     _Atomic uint64_t members, silent, away, presumed;
     _Atomic uint32_t members_round;     /* rises after these three have changed */
+    _Atomic int64_t crowded_us;         /* since when links pause because too much input is unapplied; or 0 */
     _Atomic uint32_t drop_round;        /* rises when batches that wait have to be dropped */
-    _Atomic bool is_crowded;            /* so much input waits for the shards that links pause */
     _Atomic uint64_t first_exchange;    /* receivers with a lower number are cancelled */
     _Atomic uint64_t joinable_exchange; /* tied exchanges up to this number may join (repair/pass.c) */
     _Atomic bool has_full_lane;         /* a shard's writes wait for the next frame */

@@ -309,7 +309,6 @@ struct cluster_thread {
     /* frames */
     struct replog *logs[ORIGINS_MAX], *all_logs, *own;
     size_t log_bytes, unapplied_bytes;
-    int64_t crowded_us; /* since when too much has been unapplied; 0: it is not */
     int64_t dropped_us;
     uint64_t cutting;             /* the epoch that is being taken; 0: none */
     int64_t cut_us, interval_us;  /* the time of its last frame, and the time between two */

@@ -92,7 +92,7 @@ void causal_drop_blocked(struct cluster_thread *t)
         if (log->causal.next == log->count) continue;
         const struct frame *first = replog_at(log, log->causal.next);
         if (is_ready(t, log, first) && !log->causal.retry_us) continue;
-        if (!t->crowded_us && t->now_us < first->made_us + STALE_US) continue;
+        if (!atomic_load(&t->shared->crowded_us) && t->now_us < first->made_us + STALE_US) continue;
         for (size_t i = log->causal.next; i < log->count; i++) {
             struct frame *frame = replog_at(log, i);
             if (frame->has_messages) missed_messages(t, log, frame->position);

@@ -40,7 +40,7 @@ static void follow_members(const struct cluster *cluster, struct cluster_partiti
     const uint32_t round = atomic_load(&cluster->members_round);
     if (LIKELY(round == part->members_round)) return;
     part->members_round = round;
-    part->compacts_after_us = 0;
+    part->compacts_after_us = part->compaction_backoff_us = 0;
     const uint64_t holders = ~atomic_load(&part->outsiders);
     crdt_set_away(part->crdt, atomic_load(&cluster->away) & holders);
     crdt_set_members(part->crdt, atomic_load(&cluster->members) & holders,
@@ -88,7 +88,16 @@ static void collect(struct peers_shard *own, unsigned p)
     own->lane->wakes |= shared_drop_last(&cluster->collect, p);
 }
 
-/* A pass that is not due yet is asked for again by the next report. While writes wait, each is due. */
+/* A pass visits all records. After one that has freed few, the next waits in proportion to their number,
+ * unless half of them have become stable since. A record counts for that only once, which bounds the cost. */
+static bool is_pass_due(const struct cluster_partition *part, int64_t now_us)
+{
+    const bool is_worthwhile = crdt_newly_stable_records(part->crdt) > crdt_side_records(part->crdt) / 2 &&
+                               !MUTANT(compaction_ignores_confirmations);
+    return now_us >= part->compacts_after_us + (is_worthwhile ? 0 : part->compaction_backoff_us);
+}
+
+/* A pass that is not due yet is asked for again by the next report. */
 static enum peers_progress compact(struct peers_shard *own, unsigned p, bool is_wanted, int64_t until_us)
 {
     struct cluster_partition *part = &own->cluster->partitions[p];
@@ -97,8 +106,7 @@ static enum peers_progress compact(struct peers_shard *own, unsigned p, bool is_
         shared_drop(&own->cluster->compact, p);
         is_wanted = true;
     }
-    const bool rests = now_us < part->compacts_after_us && !atomic_load(&own->cluster->has_full_metadata);
-    if (!part->is_compacting && (!is_wanted || rests)) return PEERS_IDLE;
+    if (!part->is_compacting && !(is_wanted && is_pass_due(part, now_us))) return PEERS_IDLE;
     if (!part->is_compacting) part->records_at_pass = crdt_side_records(part->crdt);
     do {
         part->is_compacting = crdt_compact(part->crdt, COMPACT_WORK);
@@ -106,9 +114,9 @@ static enum peers_progress compact(struct peers_shard *own, unsigned p, bool is_
     if (part->is_compacting) return PEERS_MORE;
     const uint64_t left = crdt_side_records(part->crdt);
     const bool was_in_vain = left > part->records_at_pass / 2;
-    part->compacts_after_us = now_us + (left ? COMPACT_GAP_US : 0) +
-                              (was_in_vain ? (int64_t)left * REST_US_PER_RECORD : 0) +
-                              (int64_t)crdt_cells_in_vain(part->crdt) * REST_US_PER_CELL;
+    part->compaction_backoff_us = was_in_vain ? (int64_t)left * REST_US_PER_RECORD : 0;
+    part->compacts_after_us =
+        now_us + (left ? COMPACT_GAP_US : 0) + (int64_t)crdt_cells_in_vain(part->crdt) * REST_US_PER_CELL;
     return PEERS_IDLE;
 }
 

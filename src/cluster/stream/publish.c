@@ -250,8 +250,8 @@ static bool owes_ack(const struct cluster_thread *t, bool only_wanted)
 static void step(struct cluster_thread *t)
 {
     struct cluster *cluster = t->shared;
-    atomic_store(&cluster->is_eager,
-                 owes_ack(t, true) || atomic_load(&cluster->position_waiters) || t->crowded_us);
+    atomic_store(&cluster->is_eager, owes_ack(t, true) || atomic_load(&cluster->position_waiters) ||
+                                         atomic_load(&cluster->crowded_us));
     const bool has_full_lane =
         atomic_load(&cluster->has_full_lane) && atomic_exchange(&cluster->has_full_lane, false);
     publish_changes(t, t->stop_us || has_full_lane || atomic_load(&cluster->ack_waiters));

@@ -292,12 +292,9 @@ static void steer_input(struct cluster_thread *t)
     const int64_t bytes = (int64_t)t->unapplied_bytes + atomic_load(&t->shared->parcel_bytes) +
                           atomic_load(&t->shared->unwritten_bytes);
     const bool is_crowded = bytes > (most < UNAPPLIED_MAX ? most : UNAPPLIED_MAX) && !t->stop_us;
-    if (is_crowded != (t->crowded_us != 0)) {
-        t->crowded_us = is_crowded ? t->now_us : 0;
-        atomic_store(&t->shared->is_crowded, is_crowded);
-        if (is_crowded && t->repair.is_anti_entropy) cluster_visit(t, t->repair.running); /* they give way */
-    }
-    bool drops = is_crowded && t->now_us >= t->crowded_us + CROWDED_US;
+    _Atomic int64_t *crowded_us = &t->shared->crowded_us;
+    if (is_crowded != (atomic_load(crowded_us) != 0)) atomic_store(crowded_us, is_crowded ? t->now_us : 0);
+    bool drops = is_crowded && t->now_us >= atomic_load(crowded_us) + CROWDED_US;
     for (const struct replog *log = t->all_logs; log; log = log->next)
         drops |= log->applied < log->count && t->now_us >= replog_at(log, log->applied)->made_us + STUCK_US;
     if (drops && t->now_us >= t->dropped_us + CROWDED_US) {
@@ -348,7 +345,7 @@ static void step(struct cluster_thread *t)
 
 static int64_t due_us(const struct cluster_thread *t)
 {
-    return cluster_poll_if(t, t->crowded_us);
+    return cluster_poll_if(t, atomic_load(&t->shared->crowded_us));
 }
 
 const struct cluster_protocol replog_protocol = {.destroy = replog_free_all, .step = step, .due_us = due_us};

@@ -202,6 +202,9 @@ bool crdt_hear(struct crdt *crdt, uint16_t alias, struct slice seen, int64_t clo
 /* Drops what the reports allow, in about `work` keys or cells. True: the pass goes on with the next call. No
  * pass begins while nothing has changed since the last one. partition_expire() frees expired keys. */
 bool crdt_compact(struct crdt *crdt, unsigned work);
+/* Of crdt_side_records(), those that the members have confirmed since the last pass began. An estimate: it
+ * includes any that have gone already. */
+uint64_t crdt_newly_stable_records(const struct crdt *crdt);
 uint64_t crdt_cells_in_vain(const struct crdt *crdt); /* of large keys, that the last pass left unchanged */
 /* Has expiry or compaction changed a large key in the last seconds? Members do that at different moments, so
  * their digests differ meanwhile. */

@@ -104,6 +104,7 @@ static void set_unsettled(struct open_key *k, bool is_unsettled)
     if (is_unsettled == k->is_unsettled) return;
     const uint64_t old = atomic_load_explicit(count, memory_order_relaxed);
     atomic_store_explicit(count, is_unsettled ? old + 1 : old - 1, memory_order_relaxed);
+    k->crdt->unsettlings.total += is_unsettled;
     k->is_unsettled = is_unsettled;
 }
 

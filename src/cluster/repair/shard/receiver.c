@@ -300,16 +300,15 @@ static void run_staged(struct peers_shard *own, unsigned p)
     }
 }
 
-/* A comparison can be repeated later. On a crowded node the link that it needs is paused, and the changes
- * that wait behind it would be dropped, which costs a repair. */
+/* A comparison can be repeated later, so peers' changes do not wait for it. One that fetches wanted keys has
+ * to work on a busy partition too. It goes on until the links pause, which also stops its own replies. */
 static bool is_in_the_way(const struct cluster *cluster, const struct cluster_partition *part)
 {
     const struct parcel *first = part->receiver->first;
     if (first->kind != PARCEL_COMPARE || part->receiver->status >= REPAIR_STAGED) return false;
-    if (part->queues && atomic_load(&cluster->is_crowded) && !MUTANT(comparison_holds_crowded_node))
-        return true;
-    return first->yields_to_clients &&
-           ((first->needs_idle && part->queues) || peers_repair_holds_writes(part));
+    const bool yields_to_changes = first->needs_idle || atomic_load(&cluster->crowded_us);
+    return (part->queues && yields_to_changes && !MUTANT(comparison_holds_changes)) ||
+           (first->yields_to_clients && peers_repair_holds_writes(part));
 }
 
 static enum peers_progress compare(struct peers_shard *own, unsigned p, int64_t until_us)

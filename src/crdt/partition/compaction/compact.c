@@ -103,6 +103,8 @@ void compact_update_stability(struct crdt *crdt)
     crdt->ripe_generation = crdt->generation - 1;
     crdt->generation++;
     vector_copy(&crdt->checkpoint, &crdt->seen);
+    crdt->unsettlings.ripe = crdt->unsettlings.at_checkpoint;
+    crdt->unsettlings.at_checkpoint = crdt->unsettlings.total;
 }
 
 void crdt_set_members(struct crdt *crdt, uint64_t members, uint64_t silent)
@@ -469,6 +471,11 @@ static bool has_keys_left(const struct crdt *crdt)
            crdt->sweep.db < crdt->partition->databases;
 }
 
+uint64_t crdt_newly_stable_records(const struct crdt *crdt)
+{
+    return crdt->unsettlings.ripe - crdt->unsettlings.ripe_at_pass;
+}
+
 uint64_t crdt_cells_in_vain(const struct crdt *crdt)
 {
     return crdt->large.cells_in_vain;
@@ -524,6 +531,7 @@ bool crdt_compact(struct crdt *crdt, unsigned work)
     if (!has_pass) {
         crdt->large.cells_in_vain = 0;
         compact_update_stability(crdt);
+        crdt->unsettlings.ripe_at_pass = crdt->unsettlings.ripe;
         passes_begin(crdt);
         has_pass = begin_pass(crdt);
     }
