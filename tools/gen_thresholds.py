@@ -15,8 +15,8 @@ ROOT = Path(__file__).resolve().parent.parent
 PAGE = 'docs/reference/thresholds.md'
 
 # The sizes beside those of src/base/shares.def.
-# Files in src/, a size, and what happens there. {NAME} is a #define of those files, and {TEXT /} the divisor that
-# follows that text in them.
+# Files in src/, a size, and what happens there. {NAME} is a #define of those files, and {ALLOWANCE_NAME} the divisor
+# of a fixed allowance.
 ROWS = (
     ('persist/shard/persist_commands.c', 'M, at least {LEAST_REWRITE_BYTES}',
      'Limits an `auto-aof-rewrite-min-size` of up to {USUAL_REWRITE_BYTES}'),
@@ -25,10 +25,12 @@ ROWS = (
      '`repl-backlog-disk-size 0` it has {MEMORY_LEAST}'),
     ('replication/primary/followers_internal.h', '2 S + {LATE_MIN_BYTES}, at most {LATE_MAX_BYTES}',
      'With so much of that backlog queued for the disk, a member or replica drops its Redis replicas'),
-    ('cluster/home/thread.c', 'B/{limit /}', "The home's recent changes. A member further behind needs a full copy"),
-    ('cluster/repair/shard/staging.c', 'B/{BACKLOG_SHARE}, and at least {LARGE_BYTES} unless the node is causal',
+    ('cluster/stream/allowance.c', 'B/{ALLOWANCE_HOME_LOG}',
+     "The home's recent changes. A member further behind needs a full copy"),
+    ('cluster/stream/allowance.c cluster/repair/shard/staging.c',
+     'B/{ALLOWANCE_STAGING}, and at least {LARGE_BYTES} unless the node is causal',
      'A larger repair goes through a temporary file in `dir`'),
-    ('cluster/stream/subscribers.c', 'B/{backlog_limit) /}',
+    ('cluster/stream/allowance.c', 'B/{ALLOWANCE_SUBSCRIBERS}',
      "Further channels of other nodes are left out of `PUBSUB`'s counts, with a warning. Each takes about 70 bytes "
      'plus its name'),
 )
@@ -36,8 +38,8 @@ ROWS = (
 
 def look_up(files: str, name: str) -> str:
     source = ''.join((ROOT / 'src' / file).read_text() for file in files.split())
-    if name.endswith('/'):
-        found = set(re.findall(re.escape(name) + r' (\d+)\b', source))
+    if name.startswith('ALLOWANCE_'):
+        found = {f'{16 / int(x):g}' for x in re.findall(rf'\[{name}\] = {{(\d+), \1}}', source)}
     else:
         found = set(re.findall(rf'#define {name} +(\d+) *(?:/\*|\n)', source))
         found |= {x + ' MB' for x in re.findall(rf'#define {name} +\((?:INT64_C\()?(\d+)[uU)]? << 20\)', source)}

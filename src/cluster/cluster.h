@@ -37,6 +37,7 @@
 #include "cluster/eviction/ranks.h"
 #include "cluster/eviction/sharing.h"
 #include "cluster/home/claims.h"
+#include "cluster/stream/allowance.h"
 #include "cluster/stream/arrivals.h"
 #include "cluster/stream/frame.h"
 #include "cluster/home/home.h"
@@ -419,6 +420,12 @@ uint16_t cluster_client_port(const struct config *config);
 uint16_t cluster_tls_port(const struct config *config); /* 0: it has none */
 /* `index` is below CLUSTER_TROUBLES. False: there is none there now. */
 bool cluster_trouble(const struct cluster *cluster, int index, char sentence[TROUBLE_TEXT]);
+
+/* An allowance on a node that has room to spare. For any thread. */
+static inline uint64_t cluster_full_allowance(const struct cluster *cluster, enum allowance use)
+{
+    return allowance_bytes(use, (uint64_t)atomic_load(&cluster->backlog_limit), 0);
+}
 
 /* ---- a shard's iteration ---- */
 

@@ -14,7 +14,6 @@
 #include "cluster/link/tunnel.h"
 #include "cluster/protocols.h"
 #include "cluster/state_write.h"
-#include "cluster/stream/allowance.h"
 #include "cluster/stream/fences.h"
 #include "cluster/stream/missed.h"
 #include "cluster/stream/wal_sync.h"

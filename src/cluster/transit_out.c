@@ -308,7 +308,7 @@ static void send_queue(struct cluster_link *link, struct transit_peer *peer, uns
 {
     struct cluster *cluster = link->thread->shared;
     for (struct transit_batch *batch; (batch = batch_queue_take(&peer->queues[channel]));) {
-        const size_t share = (size_t)atomic_load(&cluster->backlog_limit) / 4;
+        const size_t share = cluster_full_allowance(cluster, ALLOWANCE_FORWARDED);
         buffer_append(&link->out, batch->message, batch->len);
         count_unsent(&cluster->transit, batch, -1);
         if (peer->resume.own.token && belongs_to_session(batch))

@@ -35,8 +35,6 @@
 /* These fire only on the node that runs the command, so they come from every node. */
 #define EVENTS_UNREPLICATED (CONFIG_EVENT_KEY_MISS | CONFIG_EVENT_OVERWRITTEN | CONFIG_EVENT_TYPE_CHANGED)
 
-#define EVENTS_BACKLOG_SHARE 4
-
 enum events_gap {
     GAP_NONE,
     GAP_MOVED,

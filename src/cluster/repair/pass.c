@@ -272,8 +272,7 @@ static unsigned find_window(const struct cluster_thread *t)
     if (atomic_load(&t->shared->staged_bytes) > room) return 1;
     const unsigned size_bits = pass->link->peer_condition.size_bits;
     if (!link_is_long(pass->link)) {
-        const uint64_t most =
-            allowance_bytes(ALLOWANCE_REPAIR, (uint64_t)atomic_load(&t->shared->backlog_limit), 0);
+        const uint64_t most = cluster_full_allowance(t->shared, ALLOWANCE_REPAIR);
         return 1 + (unsigned)((double)room / (double)most * (EXCHANGES_LEAST - 1));
     }
     if (ended < EXCHANGES_LEAST / 2 && !size_bits) return EXCHANGES_LEAST;

@@ -7,8 +7,13 @@
 static const struct {
     unsigned most, least;
 } parts[ALLOWANCE_COUNT] = {
-    [ALLOWANCE_HISTORY] = {16, 4}, [ALLOWANCE_FRAMES] = {4, 4},    [ALLOWANCE_INPUT] = {8, 3},
-    [ALLOWANCE_REPAIR] = {4, 1},   [ALLOWANCE_METADATA] = {16, 5}, [ALLOWANCE_METADATA_FULL] = {18, 6},
+    [ALLOWANCE_HISTORY] = {16, 4},  [ALLOWANCE_FRAMES] = {4, 4},
+    [ALLOWANCE_INPUT] = {8, 3},     [ALLOWANCE_REPAIR] = {4, 1},
+    [ALLOWANCE_METADATA] = {16, 5}, [ALLOWANCE_METADATA_FULL] = {18, 6},
+    [ALLOWANCE_STAGING] = {2, 2},   [ALLOWANCE_CAUSAL_STAGING] = {4, 4},
+    [ALLOWANCE_EVENTS] = {4, 4},    [ALLOWANCE_SUBSCRIBERS] = {8, 8},
+    [ALLOWANCE_HOME_LOG] = {4, 4},  [ALLOWANCE_FORWARDED] = {4, 4},
+    [ALLOWANCE_LOAD] = {1, 1},
 };
 
 static uint64_t sixteenths(uint64_t bytes, unsigned count)

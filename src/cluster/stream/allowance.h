@@ -2,7 +2,8 @@
  *
  * With room to spare, each use may take much of it, since they seldom peak together and the headroom covers
  * the rest. As the node runs short of room (shard/resident.h), all allowances fall in step, until they add up
- * to no more than the whole.
+ * to no more than the whole. The fixed ones belong to uses that most nodes never fill. What these take
+ * leaves the node less room, and so lowers the others.
  *
  * Pure. Tests: test/unit/cluster/allowance_test.c, test/blackbox/memory/resident_test.py. */
 #ifndef WEFT_CLUSTER_STREAM_ALLOWANCE_H
@@ -17,7 +18,16 @@ enum allowance {
     ALLOWANCE_REPAIR,        /* the exchanges of a repair */
     ALLOWANCE_METADATA,      /* beyond it, compaction leaves out silent members */
     ALLOWANCE_METADATA_FULL, /* beyond it, writes wait (metadata.h) */
+    /* These are fixed. */
+    ALLOWANCE_STAGING,        /* a larger repair goes through a temporary file */
+    ALLOWANCE_CAUSAL_STAGING, /* beyond it, a causal node without such a file stops serving */
+    ALLOWANCE_EVENTS,         /* keyspace events on their way to other nodes, and those from them */
+    ALLOWANCE_SUBSCRIBERS,    /* the channels of other nodes */
+    ALLOWANCE_HOME_LOG,       /* the home's recent changes */
+    ALLOWANCE_FORWARDED,      /* what a link keeps to send again after a reset */
+    ALLOWANCE_LOAD,           /* what LOAD writes between two confirmations by the members */
     ALLOWANCE_COUNT,
+    ALLOWANCE_FIRST_FIXED = ALLOWANCE_STAGING,
 };
 
 /* `room_bytes` is that of resident_room_bytes(). */

@@ -18,7 +18,7 @@
 
 static uint64_t limit_bytes(const struct cluster_thread *t)
 {
-    return (uint64_t)atomic_load(&t->shared->backlog_limit) / 2;
+    return cluster_allowance(t, ALLOWANCE_SUBSCRIBERS);
 }
 
 /* ---- sending ---- */

@@ -12,7 +12,7 @@ static bool are_members_behind(struct loader_member *member)
 {
     struct cluster *cluster = member->cluster;
     struct members_writer *writer = &member->writer;
-    const uint64_t share = (uint64_t)atomic_load(&cluster->backlog_limit) / 16;
+    const uint64_t share = cluster_full_allowance(cluster, ALLOWANCE_LOAD);
     if (writer->newer_bytes < share && writer->newer_bytes < UNACKED_MAX) return false;
     for (uint64_t nodes = member->orders.own.members & ~node_id_bit(cluster->node); nodes;
          nodes &= nodes - 1) {

@@ -20,7 +20,7 @@ static void with_room_the_whole_backlog_holds_history_or_metadata(void **unused)
     }
 }
 
-static void without_room_all_uses_together_fit(void **unused)
+static void without_room_the_uses_that_shrink_fit_together(void **unused)
 {
     for (size_t i = 0; i < BACKLOG_COUNT; i++) {
         uint64_t bytes[ALLOWANCE_COUNT];
@@ -45,6 +45,15 @@ static void allowances_fall_gradually_and_never_to_nothing(void **unused)
     }
 }
 
+static void fixed_allowances_stay_and_leave_half_for_the_others(void **unused)
+{
+    for (unsigned use = ALLOWANCE_FIRST_FIXED; use < ALLOWANCE_COUNT; use++) {
+        const uint64_t bytes = allowance_bytes(use, 64 * MB, 0);
+        assert_int_equal(allowance_bytes(use, 64 * MB, -100 * MB), bytes);
+        assert_in_range(bytes, 1, 32 * MB);
+    }
+}
+
 static void compaction_leaves_out_silent_members_before_writes_wait(void **unused)
 {
     for (int64_t room = 0; room > -100 * MB; room -= MB)
@@ -56,8 +65,9 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(with_room_the_whole_backlog_holds_history_or_metadata),
-        cmocka_unit_test(without_room_all_uses_together_fit),
+        cmocka_unit_test(without_room_the_uses_that_shrink_fit_together),
         cmocka_unit_test(allowances_fall_gradually_and_never_to_nothing),
+        cmocka_unit_test(fixed_allowances_stay_and_leave_half_for_the_others),
         cmocka_unit_test(compaction_leaves_out_silent_members_before_writes_wait),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -50,7 +50,7 @@ static bool enqueue(const struct cluster *cluster, struct event_feed *feed,
         !is_wanted(cluster, feed, event, CONFIG_EVENT_KEYEVENT))
         return false;
     const int feeds = __builtin_popcountll(atomic_load(&cluster->events.fed));
-    const int64_t limit = atomic_load(&cluster->backlog_limit) / EVENTS_BACKLOG_SHARE / (feeds ? feeds : 1);
+    const int64_t limit = (int64_t)cluster_full_allowance(cluster, ALLOWANCE_EVENTS) / (feeds ? feeds : 1);
     feed->queue.limit = (size_t)(limit < INT32_MAX ? limit : INT32_MAX); /* it becomes one message */
     events_write(&feed->queue, event);
     return true;

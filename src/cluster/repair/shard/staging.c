@@ -6,8 +6,7 @@
 #include "base/mark.h"
 #include "persist/shard/persist.h"
 
-#define BACKLOG_SHARE 8
-#define LARGE_BYTES   (4U << 20) /* a smaller repair does not keep readers waiting for the disk */
+#define LARGE_BYTES (4U << 20) /* a smaller repair does not keep readers waiting for the disk */
 
 static void count_memory(const struct cluster_exchange *exchange, uint64_t bytes_before)
 {
@@ -54,7 +53,7 @@ struct repair_receiver *staging_create_receiver(struct cluster_exchange *exchang
  * partitions until its one join. */
 static bool needs_file(const struct cluster_exchange *exchange)
 {
-    const int64_t share = atomic_load(&exchange->cluster->backlog_limit) / BACKLOG_SHARE;
+    const int64_t share = (int64_t)cluster_full_allowance(exchange->cluster, ALLOWANCE_STAGING);
     if (exchange->stays_open) return atomic_load(&exchange->cluster->staged_bytes) > share;
     return exchange->spool.bytes > LARGE_BYTES && exchange->spool.bytes > (uint64_t)share;
 }

@@ -22,7 +22,8 @@
 static bool fits(struct peers_shard *own, struct partition *partition)
 {
     const int64_t spare =
-        atomic_load(&own->cluster->backlog_limit) / 2 - (int64_t)cluster_memory_bytes(own->cluster);
+        atomic_load(&own->cluster->backlog_limit) -
+        (int64_t)(cluster_full_allowance(own->cluster, ALLOWANCE_INPUT) + cluster_memory_bytes(own->cluster));
     const int64_t needed = 3 * (int64_t)own->change_bytes + persist_buffered_bytes(shard_node(own->shard));
     memory_account(own->shard, partition);
     return headroom_has_room(own->shard, needed - (spare > 0 ? spare : 0));
