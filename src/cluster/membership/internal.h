@@ -107,7 +107,6 @@ struct membership {
     unsigned awaited_source;              /* the same */
     uint64_t far, hinted, barred_sources; /* the same */
     bool defers_rules;                    /* the same */
-    uint64_t failed_dials;                /* node IDs: while serving, and since the last link to each */
     uint64_t was_presumed;                /* at the last report */
     bool has_repaired, has_left, is_over_backlog, lacks_data;
     struct repair repair;

@@ -116,8 +116,6 @@ static void end_dial(struct membership *m, const struct link *link, bool is_old)
     target->is_dialling = false;
     target->is_old = is_old;
     target->tried_ms = m->now_ms;
-    if (link->target < FIRST_SEED && m->status.state == MEMBERSHIP_SERVING)
-        m->failed_dials |= node_bit(link->target); /* unless update_linked() finds a link */
     if (link->target >= FIRST_SEED) target->origin = link->origin;
     if (link->target >= FIRST_MEET && link->origin) target->is_used = false;
 }
@@ -128,7 +126,6 @@ static void update_linked(struct membership *m)
     for (const struct link *link = m->links; link < m->links + m->link_end; link++)
         if (link->phase == LINK_OPEN && !link->is_tunnel)
             m->status.linked |= node_bit(origin_node(link->origin));
-    m->failed_dials &= ~m->status.linked;
 }
 
 /* When two nodes dial each other at once, one link ends because the other is about to open. */

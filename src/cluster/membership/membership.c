@@ -271,13 +271,6 @@ static void report_each(struct membership *m, enum membership_cause cause, uint6
         if (nodes & node_bit(node)) report(m, cause, node, NULL);
 }
 
-/* Waiting for a confirmation is pointless if a dial has failed, and no peer reaches that member either. */
-static void give_up_on_unreachable(struct membership *m, uint64_t relayed)
-{
-    for (uint64_t nodes = m->failed_dials & ~m->hinted & ~relayed; nodes; nodes &= nodes - 1)
-        m->confirmed_ms[__builtin_ctzll(nodes)] = 0;
-}
-
 /* Before the first repair any node ID may be a member that this node has not heard of, so nothing is stable.
  * The bound on memory holds even then: those IDs are silent like any other. */
 static void update_status(struct membership *m)
@@ -420,7 +413,6 @@ static void handle(struct membership *m, const struct membership_event *event)
         if (event->backlog_bytes) m->options.backlog_bytes = event->backlog_bytes;
         m->is_over_backlog = event->bytes > m->options.backlog_bytes / (m->is_over_backlog ? 2 : 1);
         break;
-    case ON_WRITES_WAIT: give_up_on_unreachable(m, event->relayed); break;
     default: handle_link(m, event);
     }
 }

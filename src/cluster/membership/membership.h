@@ -159,7 +159,6 @@ enum membership_event_kind {
     ON_REPAIR_FAILED,   /* link */
     ON_CONFIRMED,       /* node: its report counts, and covers what this node had a moment ago */
     ON_SIDE_BYTES,      /* bytes: the size of all side tables; backlog_bytes, if it has changed */
-    ON_WRITES_WAIT,     /* relayed: repeat it while clients' writes wait for compaction */
 };
 
 struct membership_event {
@@ -167,7 +166,6 @@ struct membership_event {
     int64_t now_ms; /* monotonic; a step back counts as no time, and a leap as one second */
     uint64_t link, origin, position, bytes, backlog_bytes;
     uint64_t restorers; /* node IDs: it does not serve before it has had a link to each */
-    uint64_t relayed;   /* node IDs: their reports arrive through other nodes */
     int64_t lag_ms, waited_ms;
     unsigned node, factor;
     bool waits_for_data, drains;

@@ -19,14 +19,6 @@ void metadata_observe(struct metadata_state *state, int64_t now_us, uint64_t byt
         state->phase = METADATA_GAVE_UP;
 }
 
-static uint64_t find_relayed(const struct cluster_thread *t)
-{
-    uint64_t nodes = 0;
-    for (const struct replog *log = t->all_logs; log; log = log->next)
-        if (log->is_report_relayed && replog_is_heard(t, log)) nodes |= node_id_bit(log->node);
-    return nodes;
-}
-
 static void tick(struct cluster_thread *t)
 {
     const uint64_t bytes = atomic_load(&t->shared->side_bytes);
@@ -37,8 +29,6 @@ static void tick(struct cluster_thread *t)
     metadata_observe(t->metadata, t->now_us, bytes, cluster_allowance(t, ALLOWANCE_METADATA_FULL),
                      t->host.room_bytes(t->host.context) < 0);
     atomic_store(&t->shared->has_full_metadata, t->metadata->phase == METADATA_STOPS_WRITES);
-    if (t->metadata->phase == METADATA_STOPS_WRITES)
-        cluster_tell(t, (struct membership_event){.kind = ON_WRITES_WAIT, .relayed = find_relayed(t)});
     if (t->metadata->phase == METADATA_GAVE_UP && before != METADATA_GAVE_UP)
         cluster_notify(t, 0, CONFIG_LOG_WARNING,
                        "Writes have waited %d seconds for CRDT metadata to be compacted. They go on, so this "

@@ -3,8 +3,8 @@
  * Beyond its limit, compaction stops waiting for members that confirm nothing (membership/membership.c). But
  * a member counts as silent only after some seconds, and compaction takes time too, in which fast writers
  * could add a multiple of the limit. So on a node that is short of room (shard/resident.h) their writes wait.
- * A member that nobody can reach then counts as silent at once. Some metadata cannot be compacted. If it
- * stops falling, writes go on until most of it has gone.
+ * A failed dial must not shorten that: the member may be alive, and its writes could outlive later deletions.
+ * Some metadata cannot be compacted. If it stops falling, writes go on until most of it has gone.
  *
  * Tests: test/unit/cluster/metadata_test.c, test/blackbox/memory/resident_test.py. */
 #ifndef WEFT_CLUSTER_STREAM_METADATA_H

@@ -51,8 +51,7 @@ struct net_machine {
     unsigned origin, renumber_to, repair_rounds;
     struct net_end *repair;
     bool serves;
-    uint64_t members, silent, side_bytes, relayed;
-    bool holds_writes;
+    uint64_t members, silent, side_bytes;
     /* Counts for the tests. */
     unsigned reports[CAUSE_COUNT], dials[NET_MACHINES], opens[NET_MACHINES], repairs[NET_MACHINES];
 };
@@ -363,7 +362,6 @@ static inline void net_run(struct net *net, int64_t ms)
             struct net_machine *self = &net->machines[i];
             if (!self->m) continue;
             NET_STEP(net, i, .kind = ON_SIDE_BYTES, .bytes = self->side_bytes);
-            if (self->holds_writes) NET_STEP(net, i, .kind = ON_WRITES_WAIT, .relayed = self->relayed);
             if (!self->renumber_to) continue;
             self->id = self->renumber_to;
             self->renumber_to = 0;

@@ -49,18 +49,8 @@ static const struct scenario scenarios[] = {
                  "1 side 1001; run 100; 1 silent? 3; 1 reports:silent? 1; 2 silent? none;"
                  "1 side 600; run 100; 1 silent? 3; 1 side 500; run 100; 1 silent? none;"
                  "1 side 2000; run 100; 1 silent? 3; 3 start; run 2000; 1 silent? none;"},
-    {"while writes wait, a peer that cannot be dialled is silent at once", 3,
-     THREE_SERVE "12 side 2000; 1 set holds-writes; 3 kill; run 500; 1 silent? 3; 2 silent? none;"
-                 "1 clear holds-writes; run 500; 1 silent? 3; 3 start; run 2000; 1 silent? none;"
-                 "1 set holds-writes; run 2000; 1 silent? none;"},
-    {"writes wait for a peer whose reports are relayed", 3,
-     THREE_SERVE "1 side 2000; 1 set holds-writes; 1 relayed 3; 3 kill; run 3000; 1 silent? none;"
-                 "run 2500; 1 silent? 3;"},
-    {"writes wait for a peer that may only be slow", 2,
-     "12 start; run 4000; 1 side 2000; 1 set holds-writes; 1 cut 2; run 3000; 1 silent? none;"
-     "run 2500; 1 silent? 2;"},
-    {"dials that failed before the start has ended do not count", 3,
-     THREE_SERVE "123 kill; 1 start; 1 side 2000; 1 set holds-writes; run 2500; 1 silent? none;"},
+    {"a peer that cannot be dialled has five seconds, too", 3,
+     THREE_SERVE "1 side 2000; 3 kill; run 3500; 1 dials:3? >0; 1 silent? none; run 2000; 1 silent? 3;"},
 
     /* ---- the start ---- */
     {"nodes that start together do not sit out the wait", 3,
@@ -224,7 +214,6 @@ static bool *find_flag(struct net_machine *self, const char *name)
     if (is(name, "hides-host")) return &self->hides_host;
     if (is(name, "fails-repairs")) return &self->fails_repairs;
     if (is(name, "hangs-repairs")) return &self->hangs_repairs;
-    if (is(name, "holds-writes")) return &self->holds_writes;
     assert_string_equal(name, "withholds"); /* it sends no frames */
     return &self->withholds;
 }
@@ -279,8 +268,6 @@ static void act(struct net *net, unsigned machine, const char *verb, const char 
         self->seen[self->origin] += (uint32_t)number;
     else if (is(verb, "side"))
         self->side_bytes = (uint64_t)number;
-    else if (is(verb, "relayed"))
-        self->relayed = mask_of(argument);
     else if (is(verb, "clock"))
         self->clock_offset_ms += number;
     else {
