@@ -421,7 +421,7 @@ uint16_t cluster_tls_port(const struct config *config); /* 0: it has none */
 /* `index` is below CLUSTER_TROUBLES. False: there is none there now. */
 bool cluster_trouble(const struct cluster *cluster, int index, char sentence[TROUBLE_TEXT]);
 
-/* An allowance on a node that has room to spare. For any thread. */
+/* A fixed allowance, or another one on a node that has room to spare. For any thread. */
 static inline uint64_t cluster_full_allowance(const struct cluster *cluster, enum allowance use)
 {
     return allowance_bytes(use, (uint64_t)atomic_load(&cluster->backlog_limit), 0);

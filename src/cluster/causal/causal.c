@@ -285,8 +285,8 @@ static void keep_bounds(struct cluster_thread *t)
     if (must_drop) t->causal->drop_round = drop_round;
     if (must_drop) causal_drop_blocked(t);
     if (!is_staging) atomic_store(&t->shared->causal.lacks_disk, false);
-    if (!is_staging ||
-        atomic_load(&t->shared->staged_bytes) <= (int64_t)cluster_allowance(t, ALLOWANCE_CAUSAL_STAGING))
+    if (!is_staging || atomic_load(&t->shared->staged_bytes) <=
+                           (int64_t)cluster_full_allowance(t->shared, ALLOWANCE_CAUSAL_STAGING))
         return;
     if (t->causal->state == CAUSAL_SETTLING)
         stop_serving(t, t->causal->reason); /* it has no state to keep */

@@ -226,7 +226,7 @@ static bool pass_to_shard(struct cluster_thread *t, struct slice events)
 {
     struct events_shared *shared = &t->shared->events;
     const uint64_t before = atomic_load(&shared->unpublished_bytes);
-    if (before && before + events.len > cluster_allowance(t, ALLOWANCE_EVENTS)) return false;
+    if (before && before + events.len > cluster_full_allowance(t->shared, ALLOWANCE_EVENTS)) return false;
     io_mutex_lock(&shared->mutex);
     const bool fits = buffer_room(&shared->arrived, events.len);
     if (fits) {

@@ -257,7 +257,7 @@ static void trim_ring(struct cluster_thread *t)
     if (ring->announced < most && home_ring_bytes_after(ring, ring->announced + 1) <= bound)
         most = ring->announced;
     home_ring_trim(ring, own->everywhere < ring->announced ? own->everywhere : ring->announced, most,
-                   cluster_allowance(t, ALLOWANCE_HOME_LOG));
+                   cluster_full_allowance(t->shared, ALLOWANCE_HOME_LOG));
 }
 
 /* Other protocols act on the node's role, but need no step for each entry. */

@@ -89,10 +89,10 @@ static void collect(struct peers_shard *own, unsigned p)
 }
 
 /* A pass visits all records. After one that has freed few, the next waits in proportion to their number,
- * unless half of them have become stable since. A record counts for that only once, which bounds the cost. */
+ * unless a quarter have become stable since. A record counts for that only once, which bounds the cost. */
 static bool is_pass_due(const struct cluster_partition *part, int64_t now_us)
 {
-    const bool is_worthwhile = crdt_newly_stable_records(part->crdt) > crdt_side_records(part->crdt) / 2 &&
+    const bool is_worthwhile = crdt_newly_stable_records(part->crdt) > crdt_side_records(part->crdt) / 4 &&
                                !MUTANT(compaction_ignores_confirmations);
     return now_us >= part->compacts_after_us + (is_worthwhile ? 0 : part->compaction_backoff_us);
 }

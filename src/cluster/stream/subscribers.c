@@ -18,7 +18,7 @@
 
 static uint64_t limit_bytes(const struct cluster_thread *t)
 {
-    return cluster_allowance(t, ALLOWANCE_SUBSCRIBERS);
+    return cluster_full_allowance(t->shared, ALLOWANCE_SUBSCRIBERS);
 }
 
 /* ---- sending ---- */

@@ -186,10 +186,11 @@ struct crdt {
     uint64_t confirmed_bytes; /* passes.logged_bytes, when the WAL was last told that it covers all */
     uint64_t non_holders;     /* node IDs that have been outside `members` since they last reported data */
     _Atomic uint64_t unsettled_keys;
-    /* How often a key has become unsettled: until now, until `checkpoint`, until the end of the ripe
-     * generation, and the last of these when the last pass began. */
     struct {
-        uint64_t total, at_checkpoint, ripe, ripe_at_pass;
+        uint64_t total;         /* how often a key has become unsettled */
+        uint64_t at_checkpoint; /* `total` when `checkpoint` was taken */
+        uint64_t ripe;          /* `total` at the last checkpoint that has become stable */
+        uint64_t ripe_at_pass;  /* `ripe` when the last pass began */
     } unsettlings;
     int64_t stability_updated_ms;
     /* expire.c */

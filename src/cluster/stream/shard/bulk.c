@@ -17,8 +17,8 @@
 
 #define CHECK_BYTES (256U << 10) /* between two looks at the free memory */
 
-/* The lane and the frame each have a copy, and a third is allowed for the links and for freed buffers. Half
- * of the backlog is for frames that arrive (replog.c), and what is free of the other half may be used. */
+/* The lane and the frame each have a copy, and a third is allowed for the links and for freed buffers. What
+ * is free of the backlog may be used, except for the allowance of frames that arrive. */
 static bool fits(struct peers_shard *own, struct partition *partition)
 {
     const int64_t spare =
