@@ -114,10 +114,10 @@ def lose_writer_after_removal(cluster, old, *names, relay=None):
     true([FIELDS, value(FIELDS - 1)] in [[reader('LLEN', name), reader('LINDEX', name, -1)] for name in names], 'whole')
 
 
-def make_list(c, key):
+def make_list(c, key, peers=1):
     for first in range(0, FIELDS, 1000):
         c('RPUSH', key, *map(value, range(first, first + 1000)))
-    equal(c('WAIT', 1, 0), 1)
+    equal(c('WAIT', peers, 0), peers)
 
 
 @suite.test
@@ -167,8 +167,7 @@ def a_renamed_value_survives_its_writer_on_a_peer_that_was_cut_off(t):
 def a_renamed_value_survives_its_writer_through_a_third_node(t):
     with Cluster(t, 3, NODE) as cluster:
         c = cluster.nodes[1].conn(timeout=300)
-        make_list(c, 'k0')
-        equal(c('WAIT', 2, 0), 2)
+        make_list(c, 'k0', peers=2)
         cluster.network.cut(1, 2)
         cluster.network.close_cut_links()
         cluster.network.delay_between({1: 'a', 2: 'b', 3: 'a'}, 0.04)
