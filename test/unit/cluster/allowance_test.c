@@ -45,7 +45,7 @@ static void allowances_fall_gradually_and_never_to_nothing(void **unused)
     }
 }
 
-static void fixed_allowances_stay_and_leave_half_for_the_others(void **unused)
+static void each_fixed_allowance_stays_and_is_at_most_half(void **unused)
 {
     for (unsigned use = ALLOWANCE_FIRST_FIXED; use < ALLOWANCE_COUNT; use++) {
         const uint64_t bytes = allowance_bytes(use, 64 * MB, 0);
@@ -67,7 +67,7 @@ int main(void)
         cmocka_unit_test(with_room_the_whole_backlog_holds_history_or_metadata),
         cmocka_unit_test(without_room_the_uses_that_shrink_fit_together),
         cmocka_unit_test(allowances_fall_gradually_and_never_to_nothing),
-        cmocka_unit_test(fixed_allowances_stay_and_leave_half_for_the_others),
+        cmocka_unit_test(each_fixed_allowance_stays_and_is_at_most_half),
         cmocka_unit_test(compaction_leaves_out_silent_members_before_writes_wait),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -300,8 +300,8 @@ static void run_staged(struct peers_shard *own, unsigned p)
     }
 }
 
-/* A comparison can be repeated later, so peers' changes do not wait for it. One that fetches wanted keys has
- * to work on a busy partition too. It goes on until the links pause, which also stops its own replies. */
+/* A comparison can be repeated later, so peers' changes do not wait for it. One that fetches evicted keys
+ * has to work on a busy partition too, so it gives way only when the links pause, which stops its replies. */
 static bool is_in_the_way(const struct cluster *cluster, const struct cluster_partition *part)
 {
     const struct parcel *first = part->receiver->first;
