@@ -17,7 +17,7 @@ export WERROR
 
 WARN     := -Wall -Wextra $(WERROR) -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wno-unused-parameter
 CPPFLAGS  = -Isrc -I. -Ibuild/gen -D_GNU_SOURCE -MMD -MP $(LIBRARY_CFLAGS)
-HARDEN   := -fstack-protector-strong -fstack-clash-protection -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=2
+HARDEN   := -fPIE -fstack-protector-strong -fstack-clash-protection -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=2
 
 # Clear structs of a few hundred bytes with vector stores. By default gcc uses "rep stos", which takes 20 ns.
 CLEARS := -mmemset-strategy=vector_loop:256:noalign,libcall:-1:noalign
@@ -67,3 +67,6 @@ ARCH    ?= $(if $(filter x86_64,$(MACHINE)),-march=x86-64-v2,-fsigned-char -ffp-
 CFLAGS  = -std=gnu17 $(WARN) $(ARCH) $(CFLAGS.$(MODE)) $(EXTRA_CFLAGS)
 LDFLAGS = -Wl,-z,now $(filter -fsanitize=% --coverage,$(CFLAGS.$(MODE)))
 LDLIBS  = $(LIBRARY_LIBS) -lm -lpthread
+# Debian's GCC links like this by default, but upstream's does not. The package's debug symbols need the build ID.
+DEPLOYED := -pie -Wl,-z,relro,--as-needed,--build-id
+LDFLAGS  += $(if $(filter -fPIE,$(CFLAGS.$(MODE))),$(DEPLOYED))
