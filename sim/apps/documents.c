@@ -527,8 +527,7 @@ static void note_document_command(const struct look *look, const struct executed
         for (int i = x->argc - 1; !id; i--) id = first_number(x->argv[i]);
         struct write *write = note_write(look, id, !slice_begins(x->reply, "$-1"));
         write->is_inserted = is_command(x, "JSON.ARRINSERT");
-        write->unites =
-            slice_is_word(x->argv[x->argc - 1], "NX") && look->process->node->cluster->crdt.marks_writes;
+        write->unites = slice_is_word(x->argv[x->argc - 1], "NX");
     }
 }
 

@@ -254,14 +254,12 @@ static void fill(struct cluster_link *link)
     write_byte(&link->out, now.condition);
     write_word(&link->out, now.trails);
     write_word(&link->out, now.linked);
-    if (link->protocol >= PROTOCOL_0_5) {
-        write_byte(&link->out, now.flags);
-        write_varint(&link->out, now.priority);
-        write_byte(&link->out, now.size_bits);
-        write_word(&link->out, now.gateway.declined);
-        write_word(&link->out, now.gateway.recalled);
-        write_word(&link->out, now.gateway.repaired_round);
-    }
+    write_byte(&link->out, now.flags);
+    write_varint(&link->out, now.priority);
+    write_byte(&link->out, now.size_bits);
+    write_word(&link->out, now.gateway.declined);
+    write_word(&link->out, now.gateway.recalled);
+    write_word(&link->out, now.gateway.repaired_round);
     link_message_end(&link->out, begun);
     *told = now;
 }
@@ -286,13 +284,13 @@ static void take(struct cluster_link *link, struct reader *reader)
     const unsigned condition = read_byte(reader);
     const uint64_t trailed = read_word(reader);
     link->peer_linked = read_word(reader);
-    const uint8_t flags = link->protocol >= PROTOCOL_0_5 ? read_byte(reader) : 0;
-    const uint64_t priority = link->protocol >= PROTOCOL_0_5 ? read_varint(reader) : DEFAULT_PRIORITY;
-    const uint8_t size_bits = link->protocol >= PROTOCOL_0_5 ? read_byte(reader) : 0;
+    const uint8_t flags = read_byte(reader);
+    const uint64_t priority = read_varint(reader);
+    const uint8_t size_bits = read_byte(reader);
     struct gateway_notice gateway = {0};
-    if (link->protocol >= PROTOCOL_0_5) gateway.declined = read_word(reader);
-    if (link->protocol >= PROTOCOL_0_5) gateway.recalled = read_word(reader);
-    if (link->protocol >= PROTOCOL_0_5) gateway.repaired_round = read_word(reader);
+    gateway.declined = read_word(reader);
+    gateway.recalled = read_word(reader);
+    gateway.repaired_round = read_word(reader);
     reader_require(reader, condition < CONDITION_COUNT && priority <= UINT32_MAX && size_bits < 64);
     if (reader->failed) return;
     /* Such a peer forwards its clients' commands even with the factor `all`. */

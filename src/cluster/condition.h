@@ -1,7 +1,7 @@
 /* How well each member can serve. A node judges itself, and tells its peers whenever that changes:
  *
  *     LINK_CONDITION   enum node_condition u8 | the nodes that it trails u64 | its direct links u64 |
- *                      from protocol 12 on: enum condition_flag u8 | priority |
+ *                      enum condition_flag u8 | priority |
  *                      on a long link the bits of its mean partition's size in bytes, or else 0: u8 |
  *                      the members for which it is no gateway u64 | its `repaired_round` u64 (gateway.h)
  *
@@ -53,7 +53,7 @@ struct cluster_thread;
 enum node_condition condition_of_machine(const struct cluster_thread *t); /* FIT, CANNOT_WRITE or STALLED */
 bool condition_has_flag(const struct cluster_thread *t, unsigned node, enum condition_flag flag);
 bool condition_has_failed(const struct cluster_thread *t, unsigned node); /* it hangs, or cannot write */
-/* By node ID: replica-priority, with 0 as the highest number. A peer of 0.4.0 counts as the default. */
+/* By node ID: replica-priority, with 0 as the highest number. */
 const uint32_t *condition_priorities(const struct cluster_thread *t);
 
 #endif

@@ -272,11 +272,7 @@ void cluster_tell(struct cluster_thread *t, struct membership_event event)
     event.hinted = gateway_find_hinted(t);
     event.barred_sources = t->gateways.barred;
     event.relays = t->gateways.relays;
-    event.defers_rules = !atomic_load(&t->shared->crdt.has_marked);
     const struct membership_effects effects = membership_step(t->membership, &event);
-    const bool marks_writes = t->status->usable_rules >= PROTOCOL_0_5;
-    if (marks_writes != atomic_load(&t->shared->crdt.marks_writes))
-        atomic_store(&t->shared->crdt.marks_writes, marks_writes);
     for (unsigned i = 0; i < effects.count; i++) act(t, &effects.list[i]);
 }
 

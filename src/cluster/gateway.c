@@ -62,7 +62,7 @@ static void update_notice(struct cluster_thread *t)
 static bool can_feed(const struct cluster_link *link)
 {
     const struct cluster_thread *t = link->thread;
-    if (link->state != LINK_OPEN || link->tunnel.id || link->protocol < PROTOCOL_0_5) return false;
+    if (link->state != LINK_OPEN || link->tunnel.id) return false;
     const struct replog *log = link->log;
     const struct bitmap256 missing = bitmap_and(t->spread.takes, log->spread.ignored);
     return !((t->distances.far | t->status->failed_sources) & node_id_bit(log->node)) &&

@@ -89,19 +89,11 @@ struct link_greeting {
     char your_host[55]; /* the address that the sender sees the receiver at */
     uint8_t is_blank;   /* it has never been a member, and joins any timeline */
     uint64_t timeline;
-    /* The rest is from protocol 12 on, and zero in the greeting of an older peer. */
     struct barrier_greeting load;
     struct admission_greeting admission;
     struct identity_greeting identity;
     uint64_t lost_link; /* transit.h */
 } __attribute__((packed));
-
-/* How much of a greeting a link of this protocol uses and proves. */
-static inline size_t link_greeting_bytes(unsigned protocol)
-{
-    if (protocol >= PROTOCOL_0_5) return sizeof(struct link_greeting);
-    return offsetof(struct link_greeting, timeline) + sizeof(uint64_t);
-}
 
 /* The peer has asked for an origin's frames and reports. */
 struct link_follow {

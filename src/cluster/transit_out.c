@@ -20,7 +20,7 @@
 
 struct transit_peer {
     struct batch_queue queues[RESUME_CHANNELS]; /* to be sent */
-    struct resume resume;                       /* its token is 0 with a peer before PROTOCOL_0_5 */
+    struct resume resume;
     uint64_t origin;
     uint64_t lost_link;   /* the token of the last one */
     int64_t suspended_us; /* monotonic; 0: the session is open, or there is none */
@@ -110,7 +110,7 @@ static void replace_session(struct cluster_thread *t, unsigned node, const struc
     memset(peer->given_up, 0, sizeof peer->given_up);
     peer->suspended_us = 0;
     peer->unacked_batches = peer->unacked_bytes = 0;
-    if (link && link->protocol >= PROTOCOL_0_5) peer->resume.own.token = link_token(link);
+    if (link) peer->resume.own.token = link_token(link);
     atomic_store(&t->shared->transit.sessions[node], link ? link->id : 0);
     announce(t, node);
 }
@@ -217,11 +217,9 @@ static void choose_link(struct cluster_link *link)
     if (link->tunnel.id) return;
     const bool may_resume = peer->suspended_us && peer->origin == link->log->origin;
     peer->origin = link->log->origin;
-    peer->awaits_position = link->protocol >= PROTOCOL_0_5;
-    atomic_store(&transit->protocols[node], link->protocol);
+    peer->awaits_position = true;
     atomic_store(&transit->links[node], link->id);
-    if (peer->awaits_position)
-        send_position(link, may_resume ? &peer->resume.own : &(struct resume_position){0});
+    send_position(link, may_resume ? &peer->resume.own : &(struct resume_position){0});
     if (!may_resume) replace_session(t, node, link);
 }
 
@@ -237,7 +235,7 @@ static void drop_link(struct cluster_link *link)
             link_fail(other, CAUSE_NETWORK);
     atomic_store(&t->shared->transit.links[node], 0);
     if (!peer->awaits_position) peer->lost_link = link_token(link); /* else the peer may have refused it */
-    if (!link->was_reset || !peer->resume.own.token || t->stop_us || lacks_given_up(peer)) {
+    if (!link->was_reset || t->stop_us || lacks_given_up(peer)) {
         replace_session(t, node, NULL);
         return;
     }
@@ -273,11 +271,10 @@ uint64_t transit_count_batch(struct cluster_link *link, bool is_large, size_t le
     struct transit_peer *peer = &t->transit_peers->of[link->log->node];
     DCHECK(transit_uses(link));
     if (peer->awaits_position) return 0;
-    if (peer->resume.own.token) {
-        peer->resume.own.received[is_large]++;
-        peer->unacked_batches++;
-        peer->unacked_bytes += len;
-    }
+    DCHECK(peer->resume.own.token);
+    peer->resume.own.received[is_large]++;
+    peer->unacked_batches++;
+    peer->unacked_bytes += len;
     return atomic_load(&t->shared->transit.sessions[link->log->node]);
 }
 
@@ -311,7 +308,7 @@ static void send_queue(struct cluster_link *link, struct transit_peer *peer, uns
         const size_t share = cluster_full_allowance(cluster, ALLOWANCE_FORWARDED);
         buffer_append(&link->out, batch->message, batch->len);
         count_unsent(&cluster->transit, batch, -1);
-        if (peer->resume.own.token && belongs_to_session(batch))
+        if (belongs_to_session(batch))
             resume_keep(&peer->resume, batch, share < KEPT_MAX ? share : KEPT_MAX);
         else
             transit_batch_free(batch);

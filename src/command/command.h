@@ -95,7 +95,6 @@ struct command_context {
     const struct bitmap256 *held;      /* also of a search command that does not hold all */
     const struct follow_place *places; /* those of a client that pops, one for each key; else NULL */
     struct command_stock *stock; /* not NULL: the XREADGROUP that runs again only counts, and waits on */
-    bool has_old_members;        /* some run 0.4.0, whose cursors differ (command/key/scan_cursor.c) */
     uint16_t scan_partitions;    /* route "scan": how many, from the cursor's on, may be walked */
     /* The partitions that this node serves; NULL: all. No command may use another (command_serves()). */
     const struct bitmap256 *served;

@@ -124,8 +124,6 @@ static const char *check(struct loader *loader, const struct loader_target *targ
     if (replica_role(shard)) return "this server is a replica. Load the data into its primary";
     if (node->cluster && loader->machine.step <= LOADER_STAGED && !cluster_takes_clients(node->cluster))
         return LOADER_TRY_AGAIN "this node is still joining its cluster";
-    if (node->cluster && atomic_load(&node->cluster->protocol) < PROTOCOL_0_5)
-        return "all members must run 0.5.0 or later. Upgrade the others, or remove them with CLUSTER FORGET";
     if (node->cluster && !loader_ask_for_limits(loader)) return LOADER_IS_STARTING;
     if (target != loader_find_target(shard)) return "cluster-home-keys has changed";
     return target->check(loader);

@@ -284,7 +284,7 @@ void wait_interrupt(struct shard *shard, struct session *session);
 /* It is closed. False: it waits for a partition first. */
 bool wait_forget(struct shard *shard, struct session *session);
 
-/* How many partitions, siblings included, a SCAN with these locks may walk from its cursor on. */
+/* How many partitions a SCAN with these locks may walk from its cursor on. */
 uint16_t dispatch_scannable(const struct bitmap256 *held, const struct slice *argv);
 
 /* ---- offer_waits.c ---- */

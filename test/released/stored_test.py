@@ -445,7 +445,7 @@ def members_go_on_reusing_origins(t):
         with restarted(t, 2, name) as cluster:
             for s in cluster.nodes.values():
                 stored.assert_holds(s, name)
-                equal(s.info()['cluster_protocol_required'], '11')
+                equal(s.info()['cluster_protocol_required'], '12')
             count = cluster.call(1, 'LLEN', '{starts}:list')
             for added in 1, 2, 3:
                 equal(cluster.call(2, 'INCR', '{starts}:count'), count + added)

@@ -228,7 +228,8 @@ SLOW = [
     waiting('sentinel-port', 25, 'test/blackbox/cluster/sentinel_port_test.py --server {server} --shards 2'),
     waiting('edited-files', 70, 'test/blackbox/cluster/edited_files_test.py --server {server} --shards 2', parts=2),
     waiting('shared-config', 65, 'test/blackbox/cluster/shared_config_test.py --server {server} --shards 2', parts=2),
-    waiting('cluster-name', 30, 'test/blackbox/cluster/cluster_name_test.py --server {server} --shards 2'),
+    waiting('cluster-name', 30, 'test/blackbox/cluster/cluster_name_test.py --server {server} --shards 2',
+            needs=LAST_RELEASE),
     waiting('joining', 60, 'test/blackbox/cluster/joining_test.py --server {server} --shards 2'),
     waiting('wholeness', 70, 'test/blackbox/cluster/wholeness_test.py --server {server} --shards 2', parts=2),
     waiting('strays', 90, 'test/blackbox/cluster/strays_test.py --server {server} --shards 2'),
@@ -280,8 +281,7 @@ SLOW = [
     # home
     waiting('home-causal', 12, 'test/blackbox/home/home_causal_test.py --server {server} --shards 2'),
     waiting('home-copy', 60, 'test/blackbox/home/home_copy_test.py --server {server} --shards 2', parts=2),
-    waiting('home-listeners', 70, 'test/blackbox/home/home_listeners_test.py --server {server} --shards 2', parts=2,
-            needs=LAST_RELEASE),
+    waiting('home-listeners', 70, 'test/blackbox/home/home_listeners_test.py --server {server} --shards 2', parts=2),
     waiting('home-faults', 60, 'test/blackbox/home/home_faults_test.py --server {server} --shards 2', parts=2),
     waiting('home-listing', 20, 'test/blackbox/home/home_listing_test.py --server {server} --shards 2'),
     waiting('home-messages', 25, 'test/blackbox/home/home_messages_test.py --server {server} --shards 2'),
@@ -313,7 +313,7 @@ SLOW = [
     waiting('load-members', 40, 'test/blackbox/load/members_test.py --server {server} --shards 2'),
     waiting('load-room', 15, 'test/blackbox/load/room_test.py --server {server} --shards 2'),
     waiting('load-primary', 25, 'test/blackbox/load/primary_test.py --server {server} --shards 2'),
-    waiting('load-home', 25, 'test/blackbox/load/home_test.py --server {server} --shards 2', needs=LAST_RELEASE),
+    waiting('load-home', 25, 'test/blackbox/load/home_test.py --server {server} --shards 2'),
     # memory
     waiting('doubt', 50, 'test/blackbox/memory/doubt_test.py --server {server} --shards 2'),
     busy('headroom', 150, 'test/blackbox/memory/headroom_test.py --server {server} --shards 2', parts=3),

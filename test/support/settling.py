@@ -163,7 +163,7 @@ class Check:
         sharing = [m for m in self.members if m.config('cluster-shared-settings') == 'yes']
 
         def require_none_pending():
-            for m in sharing:   # up to 0.4.0, or without DEBUG, the files are the only evidence
+            for m in sharing:   # without DEBUG, the files are the only evidence
                 m.require(not m('DEBUG', 'SETTINGS-PENDING', tolerates=lambda error: error.startswith(b'ERR')),
                           'has settings to store or apply')
         require_none_pending()  # so each change is in the file of the node that made it

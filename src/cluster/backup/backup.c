@@ -189,17 +189,10 @@ static const char *ask(struct shard *shard, struct fetch *fetch)
            "CLUSTER PLACEMENT";
 }
 
-/* A holder of 0.4.0 would take a repeated question for the next one. */
-static bool can_repeat(const struct shard *shard, unsigned node)
-{
-    return atomic_load(&cluster_of(shard)->transit.protocols[node]) >= PROTOCOL_0_5;
-}
-
 /* The holder's link has ended. Does the partition go on with the next one? */
 static bool awaits_holder(struct shard *shard, struct fetch *fetch)
 {
     const uint64_t link = link_to(shard, fetch->holder);
-    if (!can_repeat(shard, fetch->holder)) return false;
     if (link) {
         fetch->question.link = link;
         fetch->unserved_since_us = 0;
@@ -367,8 +360,7 @@ static void step_loan(struct shard *shard, unsigned node, struct loan *loan)
 {
     const int64_t now_us = shard_monotonic_us(shard);
     if (loan->question.link != link_to(shard, node) && !loan->unlinked_us) loan->unlinked_us = now_us;
-    const bool has_lost_link =
-        loan->unlinked_us && (!can_repeat(shard, node) || now_us > loan->unlinked_us + KEPT_US);
+    const bool has_lost_link = loan->unlinked_us && now_us > loan->unlinked_us + KEPT_US;
     if (has_lost_link) {
         loan->is_asked = false;
         loan->question.number = 0;

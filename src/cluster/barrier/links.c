@@ -39,10 +39,7 @@ static void join(struct cluster_thread *t, const struct barrier_record *record)
 static void complain(struct cluster_link *link, bool is_outdated)
 {
     struct cluster_thread *t = link->thread;
-    if (link->protocol < PROTOCOL_0_5)
-        cluster_complain(t, "Node %u is not linked: after a LOAD, all members must run 0.5.0 or later",
-                         link->theirs.node);
-    else if (is_outdated)
+    if (is_outdated)
         cluster_complain(t,
                          "Node %u is not linked: a LOAD has replaced the cluster's data, and this node's "
                          "data is older. To join again, stop this node and empty its data directory",

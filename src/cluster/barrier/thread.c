@@ -240,7 +240,7 @@ static int64_t due_us(const struct cluster_thread *t)
 static void fill(struct cluster_link *link)
 {
     const struct barrier_state *state = link->thread->barrier;
-    if (LIKELY(link->told_barrier == state->told_version) || link->protocol < PROTOCOL_0_5) return;
+    if (LIKELY(link->told_barrier == state->told_version)) return;
     link->told_barrier = state->told_version;
     const size_t begun = link_message_begin(&link->out, LINK_BARRIER);
     buffer_append(&link->out, &state->told, sizeof state->told);

@@ -33,7 +33,7 @@ static void read_links(const struct cluster_thread *t, struct departure_facts *f
     uint64_t behind = 0;
     peers->leaving = map->draining & ~facts->self;
     for (const struct cluster_link *link = t->links; link; link = link->next) {
-        if (link->state != LINK_OPEN || link->protocol < PROTOCOL_0_5) continue;
+        if (link->state != LINK_OPEN) continue;
         const struct departure_notice *said = &link->peer_departure;
         const unsigned node = link->log->node;
         const uint64_t bit = node_id_bit(node);
@@ -268,7 +268,7 @@ static void fill(struct cluster_link *link)
 {
     const struct departure_state *own = link->thread->departure;
     const struct departure_notice now = {own->ticket, link->peer_departure.ticket, own->room};
-    if (link->protocol < PROTOCOL_0_5 || !memcmp(&now, &link->told_departure, sizeof now)) return;
+    if (!memcmp(&now, &link->told_departure, sizeof now)) return;
     const size_t begun = link_message_begin(&link->out, LINK_DEPARTURE);
     write_varint(&link->out, now.ticket);
     write_varint(&link->out, now.echo);

@@ -8,8 +8,8 @@
  *
  *     LINK_DEPARTURE   its ticket, or 0 | the receiver's ticket | 1 + its room in bytes, or 0 without a limit
  *
- * It is sent from protocol 12 on, whenever a field changes; a link begins with zeros. A stop takes no ticket,
- * so two nodes that ask at the same moment may both stop.
+ * It is sent whenever a field changes; a link begins with zeros. A stop takes no ticket, so two nodes that
+ * ask at the same moment may both stop.
  *
  * Tests: test/blackbox/cluster/drain_test.py, the simulator's setting `removals`. */
 #ifndef WEFT_CLUSTER_DEPARTURE_DEPARTURE_H

@@ -44,7 +44,6 @@ enum events_gap {
     GAP_UNLINKED,
     GAP_HUNG,
     GAP_JOINED,
-    GAP_OLD_RELEASE,
     GAP_NO_HOLDER,
 };
 

@@ -66,7 +66,6 @@ static void close_subscribers(struct cluster_thread *t, struct gap gap)
         [GAP_UNLINKED] = "has lost its link to this node",
         [GAP_HUNG] = "has stopped running commands",
         [GAP_JOINED] = "was out of reach, and may have run commands",
-        [GAP_OLD_RELEASE] = "runs weft 0.4.0, which sends no events. Upgrade it",
         [GAP_NO_HOLDER] = "is still starting, or reaches no working holder of a partition",
     };
     CHECK(gap.cause && gap.cause < ARRAY_LEN(causes));
@@ -80,12 +79,12 @@ static void close_subscribers(struct cluster_thread *t, struct gap gap)
 
 /* ---- sources ---- */
 
-/* The other nodes that are linked, speak at least this protocol, and do not hang. */
-static uint64_t working_peers(const struct cluster_thread *t, unsigned protocol)
+/* The other nodes that are linked and do not hang. */
+static uint64_t working_peers(const struct cluster_thread *t)
 {
     uint64_t nodes = 0;
     for (const struct cluster_link *link = t->links; link; link = link->next)
-        if (transit_uses(link) && link->protocol >= protocol) nodes |= node_id_bit(link->log->node);
+        if (transit_uses(link)) nodes |= node_id_bit(link->log->node);
     return nodes & ~atomic_load(&t->shared->hung) & ~node_id_bit(t->shared->node);
 }
 
@@ -94,25 +93,17 @@ static struct gap gap_at_first(enum events_gap cause, uint64_t nodes)
     return nodes ? (struct gap){cause, (unsigned)__builtin_ctzll(nodes)} : (struct gap){GAP_NONE, 0};
 }
 
-static uint64_t old_peers(const struct cluster_thread *t)
-{
-    return working_peers(t, PROTOCOL_OLDEST) & ~working_peers(t, PROTOCOL_0_5);
-}
-
 /* It prefers the holder that this node's clients read from, so a read after an event shows that change. */
-static struct gap choose_sources(struct cluster_thread *t, uint32_t classes)
+static struct gap choose_sources(struct cluster_thread *t)
 {
     struct event_source *sources = t->event_listener->sources;
     const unsigned self = t->shared->node;
-    const uint64_t usable = working_peers(t, PROTOCOL_0_5) | node_id_bit(self);
-    const uint64_t old = old_peers(t);
+    const uint64_t usable = working_peers(t) | node_id_bit(self);
     if (!cluster_takes_clients(t->shared)) return (struct gap){GAP_NO_HOLDER, self};
-    if (old && classes & EVENTS_UNREPLICATED) return gap_at_first(GAP_OLD_RELEASE, old);
     memset(sources, 0, sizeof t->event_listener->sources);
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         const struct placement_partition *place = &t->spread.map->partitions[p];
         const uint64_t holders = place->serving & usable;
-        if (!holders && place->serving & old) return gap_at_first(GAP_OLD_RELEASE, place->serving & old);
         if (!holders) return (struct gap){GAP_NO_HOLDER, self};
         const unsigned node = holders & node_id_bit(place->nearest)
                                   ? place->nearest
@@ -136,14 +127,13 @@ static struct gap find_gap(const struct cluster_thread *t)
         if (atomic_load(&t->shared->hung) & node_id_bit(node)) return (struct gap){GAP_HUNG, node};
     }
     if (!(own->classes & EVENTS_UNREPLICATED)) return (struct gap){GAP_NONE, 0};
-    if (old_peers(t)) return gap_at_first(GAP_OLD_RELEASE, old_peers(t));
-    return gap_at_first(GAP_JOINED, working_peers(t, PROTOCOL_0_5) & ~own->asked);
+    return gap_at_first(GAP_JOINED, working_peers(t) & ~own->asked);
 }
 
 static void ask(struct cluster_thread *t, uint32_t classes, uint64_t version)
 {
     struct listener_state *own = t->event_listener;
-    for (uint64_t left = working_peers(t, PROTOCOL_0_5) & ~own->asked; left; left &= left - 1) {
+    for (uint64_t left = working_peers(t) & ~own->asked; left; left &= left - 1) {
         const unsigned node = (unsigned)__builtin_ctzll(left);
         if (bitmap_is_empty(&own->sources[node].partitions) && !(classes & EVENTS_UNREPLICATED)) continue;
         own->sources[node].link = atomic_load(&t->shared->transit.links[node]);
@@ -171,7 +161,7 @@ static void confirm(struct events_shared *shared, uint64_t version)
 
 static void search(struct cluster_thread *t, uint32_t classes)
 {
-    const struct gap gap = choose_sources(t, classes);
+    const struct gap gap = choose_sources(t);
     if (!gap.cause)
         enter(t, LISTENER_LISTENING);
     else if (t->now_us > t->event_listener->since_us + SEARCH_US)
@@ -209,8 +199,7 @@ static void fill(struct cluster_link *link)
 {
     struct listener_state *own = link->thread->event_listener;
     const unsigned node = link->log->node;
-    if (LIKELY(!(own->due & node_id_bit(node))) || !transit_uses(link) || link->protocol < PROTOCOL_0_5)
-        return;
+    if (LIKELY(!(own->due & node_id_bit(node))) || !transit_uses(link)) return;
     const bool is_asked = own->asked & node_id_bit(node) && own->sources[node].link == link->id;
     const size_t begun = link_message_begin(&link->out, LINK_ASK_EVENTS);
     write_varint(&link->out, own->epoch);

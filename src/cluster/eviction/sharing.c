@@ -104,7 +104,7 @@ static void tell_settings(struct cluster_link *link)
     write_byte(&link->out, own.mode);
     write_varint(&link->out, own.limit_bytes);
     write_word(&link->out, own.limit_bytes ? atomic_load(&link->thread->shared->eviction.hash_seed) : 0);
-    if (link->protocol >= PROTOCOL_0_5) write_byte(&link->out, own.has_room);
+    write_byte(&link->out, own.has_room);
     link_message_end(&link->out, begun);
     link->told_eviction = own;
 }
@@ -114,7 +114,7 @@ static void take_settings(struct cluster_link *link, struct reader *reader)
     struct eviction_settings settings = {.mode = read_byte(reader), .are_known = true};
     settings.limit_bytes = read_varint(reader);
     const uint64_t hash_seed = read_word(reader);
-    settings.has_room = link->protocol >= PROTOCOL_0_5 && read_byte(reader);
+    settings.has_room = read_byte(reader);
     if (reader->failed) return;
     link->thread->eviction->hash_seeds[link->log->node] = hash_seed;
     link->thread->eviction->of[link->log->node] = settings;

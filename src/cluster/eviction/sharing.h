@@ -16,7 +16,7 @@
  * that has gone since. The other partner then keeps the key, and it returns to the first.
  *
  *     LINK_EVICTION   enum config_eviction u8 | maxmemory, or 0 if it never evicts | hash seed u64 |
- *                     has room u8, from protocol 12
+ *                     has room u8
  *     LINK_USED       receiving node u8 | database u8 | { partition u8 | short hash u32 }*
  *
  * Tests: test/blackbox/memory/shared_eviction_test.py, the simulator. */

@@ -27,7 +27,6 @@ static void begin_message(struct buffer *out, const struct forward_outbox *outbo
 static void begin_batch(const struct forward_shard *own, struct forward_outbox *outbox)
 {
     begin_message(&outbox->bytes, outbox);
-    if (!forward_speaks(own, outbox->to.node, PROTOCOL_0_5)) return;
     write_varint(&outbox->bytes, (uint64_t)shard_monotonic_us(own->shard) / 1000);
     write_byte(&outbox->bytes, RECORD_TIME);
 }

@@ -4,8 +4,7 @@
 #include "acl/file.h"
 #include "base/mutant.h"
 
-#define UNSTUCK_US   1000000 /* without a failure for so long, patience begins anew */
-#define FIRST_WINDOW 16      /* commands, for holders that cannot pause */
+#define UNSTUCK_US 1000000 /* without a failure for so long, patience begins anew */
 
 /* ---- life ---- */
 
@@ -38,7 +37,6 @@ struct forward_client *forward_attach(struct forward_shard *own, struct session 
     client->relay.calls = &calls;
     client->session = session;
     client->self = (uint8_t)own->self;
-    client->window_limit = FIRST_WINDOW;
     session->relay = &client->relay;
     own->is_engaged = true;
     const struct bitmap256 *written = &session->written; /* F3, for its writes before it was routed */

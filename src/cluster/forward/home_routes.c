@@ -56,8 +56,7 @@ bool home_routes_is_congested(const struct forward_shard *own)
 bool home_routes_sends_keyless(const struct forward_shard *own, unsigned use)
 {
     if (use & HOME_CODE) return use & HOME_NAMED;
-    if (use & HOME_LOADS)
-        return forward_can_ask(own, own->home) && forward_speaks(own, own->home, PROTOCOL_0_5);
+    if (use & HOME_LOADS) return forward_can_ask(own, own->home);
     return use & HOME_KILLS && own->home && own->home != own->self &&
            !atomic_load(&shard_node(own->shard)->script);
 }

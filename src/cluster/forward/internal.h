@@ -38,7 +38,7 @@
  *   For REPLY_PUBLISHED, without replies: the index of the entry with the request's last message
  *   For REPLY_POSITIONS, without replies: timeout in us | a string of stream IDs, each ms u64 | seq u64
  * Either kind: 0 | RECORD_CAUSES | a session token, as the only record of its batch (causes.c)
- *   Since PROTOCOL_0_5 every other batch begins with: the sender's monotonic time in ms | RECORD_TIME
+ *   Every other batch begins with: the sender's monotonic time in ms | RECORD_TIME
  * writes: origin u64 | position | partitions, 32 bytes | index in the home log
  *   In a reply, a count above 0 has REPLY_HAS_DOTS, and after each of its writes: dots | that is all u8 */
 
@@ -60,7 +60,7 @@ enum request_kind {
     REQUEST_REDIRECT,
     REQUEST_REDIRECTED,
     REQUEST_RETURNED,
-    REQUEST_DEPARTED, /* the client has closed its side (shard/clients/departure.c); since PROTOCOL_0_5 */
+    REQUEST_DEPARTED, /* the client has closed its side (shard/clients/departure.c) */
     REQUEST_CONTINUE, /* the answer to REPLY_PAUSED */
 };
 
@@ -86,8 +86,8 @@ enum reply_state {
     REPLY_OFFER,   /* as REPLY_WAITS, and there is something to pop */
     REPLY_SYNC,
     REPLY_PUBLISHED,
-    REPLY_POSITIONS, /* from PROTOCOL_0_5 on; precedes REPLY_BLOCKED or REPLY_AGAIN */
-    REPLY_PAUSED,    /* likewise. As REPLY_MORE, and the next replies wait for REQUEST_CONTINUE */
+    REPLY_POSITIONS, /* precedes REPLY_BLOCKED or REPLY_AGAIN */
+    REPLY_PAUSED,    /* as REPLY_MORE, and the next replies wait for REQUEST_CONTINUE */
 };
 
 static inline bool reply_is_last(enum reply_state state)
@@ -270,7 +270,6 @@ struct forward_client {
     uint64_t id;                 /* by which holders know it; 0: none yet */
     struct forward_client *next; /* in its bucket, while it has a window */
     struct forward_window *window;
-    uint32_t window_limit; /* commands, while some holders cannot pause */
     struct acl_user *user; /* a reference, or NULL: the one whose rules it last sent */
     struct buffer rules;
     int64_t stuck_since_us, stuck_last_us;
@@ -414,11 +413,6 @@ static inline uint64_t forward_session(const struct forward_shard *own, unsigned
 static inline bool forward_can_ask(const struct forward_shard *own, unsigned node)
 {
     return node && node != own->self && forward_link(own, node);
-}
-
-static inline bool forward_speaks(const struct forward_shard *own, unsigned node, unsigned protocol)
-{
-    return node == own->self || atomic_load(&own->transit->protocols[node]) >= protocol;
 }
 
 static inline int64_t forward_answer_us(const struct forward_shard *own, unsigned node)
@@ -656,7 +650,7 @@ void positions_report(struct forward_shard *own, const struct forward_client *cl
 void positions_take(const struct forward_shard *own, struct forward_client *client,
                     struct reader *reader); /* `client` may be NULL */
 /* Its command has blocked. Is that a read, which another holder can take over? */
-bool positions_allow_repeat(const struct forward_shard *own, const struct forward_window *window);
+bool positions_allow_repeat(const struct forward_window *window);
 /* As request_write(), for a client that has `positions`. */
 void positions_write_request(const struct forward_client *client, struct reply *out,
                              const struct forward_call *call);

@@ -148,12 +148,11 @@ static enum service_forward close_client(struct forward_shard *own, struct sessi
     return SERVICE_FORWARD_DONE;
 }
 
-/* False: a member does not know fences, or this node itself lacks the client's messages. */
+/* False: this node itself lacks the client's messages. */
 static bool set_fence(const struct forward_shard *own, const struct session *session, uint64_t lacking_nodes)
 {
     struct cluster *cluster = own->cluster;
-    if (lacking_nodes & forward_bit(own->self) || atomic_load(&cluster->protocol) < PROTOCOL_0_5)
-        return false;
+    if (lacking_nodes & forward_bit(own->self)) return false;
     _Atomic uint64_t *fence = session->messages.need_log ? &cluster->fence_position : &cluster->fence_index;
     const uint64_t wanted = session->messages.need_log ? session->told : session->messages.entry;
     for (uint64_t known = 0; known < wanted;)

@@ -44,12 +44,11 @@ void positions_restart_wait(struct forward_shard *own, struct session *session)
         keep(own, client, ids);
 }
 
-bool positions_allow_repeat(const struct forward_shard *own, const struct forward_window *window)
+bool positions_allow_repeat(const struct forward_window *window)
 {
     const struct forward_hole *hole = (const struct forward_hole *)(void *)window->holes.begin;
     DCHECK(window->is_parked);
-    const bool reads_keys = hole->kind == HOLE_ONE && !hole->writes; /* WAIT's is another kind */
-    return reads_keys && forward_speaks(own, forward_first(window->nodes), PROTOCOL_0_5);
+    return hole->kind == HOLE_ONE && !hole->writes; /* WAIT's is another kind */
 }
 
 void positions_report(struct forward_shard *own, const struct forward_client *client)
@@ -57,7 +56,7 @@ void positions_report(struct forward_shard *own, const struct forward_client *cl
     const struct waiter *waiter = client->session->waiter;
     const struct slice ids = waiter ? ids_of(waiter) : buffer_contents(&client->positions);
     const int64_t timeout_us = waiter && waiter->deadline.key != INT64_MAX ? waiter->deadline.key : 0;
-    if ((!ids.len && !timeout_us) || !forward_speaks(own, client->proxy.source.node, PROTOCOL_0_5)) return;
+    if (!ids.len && !timeout_us) return;
     struct buffer *out = batch_add(own, LINK_REPLIES, &client->proxy.source, REPLY_POSITIONS);
     if (!out) return;
     batch_write_timeout(own, out, timeout_us);

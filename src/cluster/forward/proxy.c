@@ -136,12 +136,6 @@ static enum reply_state next_state(struct forward_shard *own, struct forward_cli
     return client->proxy.is_handed_back ? REPLY_AGAIN : REPLY_DONE;
 }
 
-/* F4. Its session then goes on until it has as much output as any client that does not read. */
-static bool has_to_pause(const struct forward_shard *own, const struct forward_proxy *proxy)
-{
-    return proxy->reply_bytes >= FORWARD_REPLY_BYTES && forward_speaks(own, proxy->source.node, PROTOCOL_0_5);
-}
-
 static void end_pause(const struct forward_shard *own, struct forward_client *client)
 {
     if (!client->proxy.is_paused) return;
@@ -169,7 +163,9 @@ void proxy_deliver(struct session *session)
     }
     enum reply_state state = next_state(own, client);
     proxy->reply_bytes += reply_size(&session->out);
-    proxy->is_paused = state == REPLY_MORE && reply_len(&session->out) && has_to_pause(own, proxy);
+    /* F4. Its session then goes on until it has as much output as any client that does not read. */
+    proxy->is_paused =
+        state == REPLY_MORE && reply_len(&session->out) && proxy->reply_bytes >= FORWARD_REPLY_BYTES;
     if (proxy->is_paused) state = REPLY_PAUSED;
     if (state != REPLY_MORE || reply_len(&session->out)) send_reply(own, client, state);
     if (session->block == SESSION_WAITS_OUTPUT) shard_wake(own->shard, session);

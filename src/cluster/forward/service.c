@@ -158,7 +158,6 @@ static void begin(struct shard *shard)
     if (is_partial != own->is_partial) service_set_gate(shard, &forwarding_service, is_partial);
     own->is_partial = is_partial;
     own->is_engaged = is_engaged;
-    shard_context(shard)->has_old_members = atomic_load(&own->cluster->protocol) < PROTOCOL_0_5;
     home_routes_begin(own);
     if (!has_new_map) return;
     shard_context(shard)->served = is_partial ? &own->map->served : NULL;

@@ -145,9 +145,7 @@ enum service_forward window_add(struct forward_client *client, struct forward_ho
 bool window_is_full(const struct forward_client *client)
 {
     const struct forward_window *window = client->window;
-    const bool may_pause = !shard_context(client->session->shard)->has_old_members;
-    return window->is_sealed || window->is_closed ||
-           hole_count(window) >= (may_pause ? WINDOW_COMMANDS : client->window_limit) ||
+    return window->is_sealed || window->is_closed || hole_count(window) >= WINDOW_COMMANDS ||
            client->relay.request_bytes >= WINDOW_BYTES;
 }
 
@@ -164,11 +162,7 @@ void window_tell_departure(struct session *session)
     struct forward_shard *own = forward_state(session->shard);
     const struct forward_client *client = forward_client_of(session);
     if (MUTANT(departure_not_forwarded)) return;
-    if (!client->window) return;
-    for (uint64_t left = client->window->awaited; left; left &= left - 1) {
-        const struct forward_source to = address_of(own, client, forward_first(left));
-        if (forward_speaks(own, to.node, PROTOCOL_0_5)) batch_add(own, LINK_REQUESTS, &to, REQUEST_DEPARTED);
-    }
+    if (client->window) window_tell(own, client, REQUEST_DEPARTED);
 }
 
 /* ---- the end ---- */
@@ -180,17 +174,6 @@ static void end_if_abandoned(const struct forward_client *client)
     if (client->window->is_overdue) session_end(client->session);
     for (uint64_t left = client->window->nodes; left; left &= left - 1)
         if (client->window->streams[forward_first(left)]->state == REPLY_LOST) session_end(client->session);
-}
-
-/* A holder before PROTOCOL_0_5 sends all replies of a window at once. So a connection then begins with a
- * small one, and the first that is full shows how many commands fit. */
-static void adapt_limit(struct forward_client *client)
-{
-    const uint64_t fitting =
-        hole_count(client->window) * FORWARD_REPLY_BYTES / (client->relay.reply_bytes + 1);
-    const bool was_full = hole_count(client->window) >= client->window_limit;
-    const uint64_t limit = was_full ? WINDOW_COMMANDS : client->window_limit;
-    client->window_limit = (uint32_t)(fitting < limit ? fitting + 1 : limit);
 }
 
 /* The client's writes have reached the other holders, but what those report of it may still be on its way. */
@@ -210,7 +193,6 @@ static void finish(struct forward_shard *own, struct forward_client *client)
     if (!client->window->is_parked) {
         splice_replies(own, client);
         end_if_abandoned(client);
-        adapt_limit(client);
         destroy(own, client);
         shard_want_output(own->shard, session);
     }
@@ -471,7 +453,7 @@ static void note_blocked(struct forward_shard *own, struct forward_client *clien
     client->relay.is_blocked = true;
     session_recount(session);
     if (session->flags & SESSION_PEER_END) clients_close(own->shard, session);
-    client->window->is_idle = state == REPLY_WAITS || positions_allow_repeat(own, client->window);
+    client->window->is_idle = state == REPLY_WAITS || positions_allow_repeat(client->window);
     client->relay.may_be_served = state == REPLY_OFFER;
     if (state == REPLY_OFFER && !(session->flags & SESSION_CLOSING)) window_tell(own, client, REQUEST_ACCEPT);
 }

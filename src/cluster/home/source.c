@@ -70,10 +70,6 @@ void source_fill(struct cluster_link *link)
     struct cluster_thread *t = link->thread;
     struct home_source *source = &t->home->source;
     if (source->link != link->id) return;
-    if (source->owes_resume && link->protocol < PROTOCOL_0_5) {
-        drop_request(t);
-        source_step(t);
-    }
     if (source->owes_resume) send_received(link, MESSAGE_RESUME);
     source->owes_resume = false;
     if (source->state == SOURCE_ASKS && t->now_us >= t->home->asks_after_us) ask(link);

@@ -288,7 +288,7 @@ static void send_part(struct cluster_link *link, struct home_stream *stream)
         stream->counted_copy = part->copy;
     }
     atomic_fetch_sub(&t->shared->home.part_bytes[part->node], (int64_t)part->len);
-    if (stream->is_patch || link->protocol < PROTOCOL_0_5)
+    if (stream->is_patch)
         home_letter_release(part);
     else
         home_letters_add(&stream->kept, part);

@@ -29,7 +29,6 @@ struct admission_state {
 static void send_message(struct cluster_link *link, enum admission_message kind, uint64_t stamp,
                          uint64_t origin)
 {
-    CHECK(link->protocol >= PROTOCOL_0_5);
     const size_t begun = link_message_begin(&link->out, LINK_ADMISSION);
     write_byte(&link->out, kind);
     write_word(&link->out, stamp);
@@ -83,7 +82,7 @@ int admission_store(struct io *io, const char *directory, uint64_t importer)
 static void tell_importer(struct cluster_link *link)
 {
     const uint64_t importer = link->thread->admission->importer;
-    if (LIKELY(link->admission.told_importer == importer) || link->protocol < PROTOCOL_0_5) return;
+    if (LIKELY(link->admission.told_importer == importer)) return;
     link->admission.told_importer = importer;
     send_message(link, ADMISSION_IMPORTER, importer, 0);
 }
@@ -126,15 +125,14 @@ static void report_duplicate(struct cluster_thread *t)
     cluster_complain(t, "Node %u: %s", t->shared->node, membership_cause_text(CAUSE_DUPLICATE_ID));
 }
 
-/* The link to another process with this peer's ID, if that can be asked. Of several, the one heard last. */
+/* The link to another process with this peer's ID. Of several, the one heard last. */
 static struct cluster_link *find_incumbent(const struct cluster_link *link)
 {
     struct cluster_link *found = NULL;
     for (struct cluster_link *other = link->thread->links; other; other = other->next) {
         if (other->state != LINK_OPEN || other->theirs.node != link->theirs.node) continue;
         if (other->theirs.origin == link->theirs.origin) return NULL; /* it has been admitted */
-        if (other->protocol >= PROTOCOL_0_5 && (!found || other->received_us > found->received_us))
-            found = other;
+        if (!found || other->received_us > found->received_us) found = other;
     }
     return found;
 }
@@ -162,7 +160,7 @@ static void refuse_duplicate(const struct cluster_link *incumbent, uint64_t orig
             "A second process with cluster-node-id %u, at %.64s, is not linked: the first still runs",
             link->theirs.node, link->address.host);
         link->admission.is_refused = true;
-        if (link->state == LINK_VETTING && link->protocol >= PROTOCOL_0_5) /* the peer hangs up */
+        if (link->state == LINK_VETTING) /* the peer hangs up */
             send_message(link, ADMISSION_REFUSAL, incumbent->theirs.admission.stamp,
                          incumbent->theirs.origin);
         else
@@ -251,7 +249,7 @@ static void take_message(struct cluster_link *link, struct reader *reader)
     const unsigned kind = read_byte(reader);
     const uint64_t stamp = read_word(reader);
     const uint64_t origin = read_word(reader);
-    reader_require(reader, kind <= ADMISSION_REFUSAL && link->protocol >= PROTOCOL_0_5);
+    reader_require(reader, kind <= ADMISSION_REFUSAL);
     if (reader->failed || t->stop_us) return; /* a process that stops leaves its ID to the next */
     switch ((enum admission_message)kind) {
     case ADMISSION_IMPORTER: note_importer(t, stamp); break;

@@ -28,7 +28,7 @@
 #include "crdt/lattice/dot.h"
 #include "io/io.h"
 
-/* Part of a greeting. All zeros before protocol 12. */
+/* Part of a greeting. */
 struct admission_greeting {
     uint64_t stamp;
     uint64_t importer;            /* the stamp of the last process that has imported data into its cluster */

@@ -365,28 +365,19 @@ static void greet(struct cluster_link *link)
     admission_greet(link);
     transit_greet(link);
     size_t begun = link_message_begin(&link->out, link->is_dialled ? LINK_HELLO : LINK_CHALLENGE);
-    buffer_append(&link->out, &link->own,
-                  link->is_dialled ? sizeof link->own : link_greeting_bytes(link->protocol));
+    buffer_append(&link->out, &link->own, sizeof link->own);
     if (!link->is_dialled) secrets_write_proofs(link);
     link->proved_us = link->thread->now_us;
     link_message_end(&link->out, begun);
-}
-
-static uint16_t common_protocol(struct slice greeting)
-{
-    uint16_t version = 0;
-    if (greeting.len >= sizeof version) memcpy(&version, greeting.ptr, sizeof version);
-    return version < PROTOCOL_NEWEST ? version : PROTOCOL_NEWEST;
 }
 
 /* A later version may say more behind the fields that this one knows. */
 static bool take_greeting(struct cluster_link *link, struct slice body)
 {
     const struct link_greeting *theirs = &link->theirs;
-    link->protocol = common_protocol(body);
-    const size_t len = link_greeting_bytes(link->protocol);
-    memcpy(&link->theirs, body.ptr, body.len < len ? body.len : len);
-    return body.len >= len && link->protocol >= link->own.oldest_version &&
+    memcpy(&link->theirs, body.ptr, body.len < sizeof *theirs ? body.len : sizeof *theirs);
+    link->protocol = theirs->version < PROTOCOL_NEWEST ? theirs->version : PROTOCOL_NEWEST;
+    return body.len >= sizeof *theirs && link->protocol >= link->own.oldest_version &&
            link->protocol >= theirs->oldest_version;
 }
 
@@ -461,7 +452,7 @@ void link_introduce(struct cluster_link *link)
 static void take_challenge(struct cluster_link *link, struct slice body)
 {
     const size_t most = sizeof link->trust.proofs;
-    const size_t len = body.len >= link_greeting_bytes(common_protocol(body)) + most ? most : HMAC_BYTES;
+    const size_t len = body.len >= sizeof link->theirs + most ? most : HMAC_BYTES;
     if (body.len < len || !take_greeting(link, (struct slice){body.ptr, body.len - len}))
         link_fail(link, CAUSE_VERSION);
     else

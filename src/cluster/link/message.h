@@ -66,7 +66,7 @@ enum link_message {
     LINK_WHOLENESS,  /* wholeness/partitions.c */
     LINK_PUBLISHED,  /* stream/missed.h */
     LINK_RANKS,      /* eviction/ranks.h */
-    LINK_ASK_EVENTS, /* events/events.h; from protocol 12 */
+    LINK_ASK_EVENTS, /* events/events.h */
     LINK_EVENTS,
     LINK_FENCE,   /* stream/fences.h */
     LINK_BARRIER, /* barrier/barrier.h */

@@ -42,7 +42,6 @@ static void keep_beginnings(struct cluster_link *link)
 
 static void tell_beginnings(struct cluster_link *link)
 {
-    if (link->protocol < PROTOCOL_0_5) return;
     link->reader.partials = link->thread->partials->of[link->log->node];
     for (int channel = CHANNEL_HOME; channel < CHANNEL_COUNT; channel++) {
         const struct link_partial *partial = &link->reader.partials[channel];

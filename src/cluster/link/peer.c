@@ -41,7 +41,7 @@ void peer_gossip(struct cluster_link *link)
     size_t begun = peer_message_begin(link, LINK_GOSSIP);
     uint8_t table[MEMBER_TABLE_BYTES_MAX];
     write_byte(&link->out, status->state);
-    buffer_append(&link->out, table, member_table_encode_for(&status->table, link->protocol, table));
+    buffer_append(&link->out, table, member_table_encode(&status->table, table));
     link_message_end(&link->out, begun);
 }
 

@@ -9,13 +9,9 @@
 
 #define REASON "it runs weft " WEFT_VERSION ", which has another replication protocol"
 #define TO_OLD_RELEASE                                                                                       \
-    REASON ". Upgrade through 0.4.0, or stop all nodes and start them with " WEFT_VERSION                    \
+    REASON ". Upgrade through 0.5.0, or stop all nodes and start them with " WEFT_VERSION                    \
            " (docs/operate/upgrades.md)"
 #define TO_OTHERS REASON " (docs/operate/upgrades.md)"
-
-/* A refusal has no field for its sender's version. Those of releases up to 0.3.0 begin like this, and those
- * of later ones like REASON. */
-#define FROM_OLD_RELEASE "it runs a version "
 
 _Static_assert(sizeof TO_OLD_RELEASE <= LOGGED_MAX, "the advice is logged whole");
 
@@ -35,8 +31,14 @@ void refusal_write(struct slice hello, struct buffer *out)
     link_message_end(out, begun);
 }
 
+static bool begins_with(struct slice reason, struct slice start)
+{
+    return reason.len >= start.len && slice_equal((struct slice){reason.ptr, start.len}, start);
+}
+
+/* A refusal has no field for its sender's version. Releases up to 0.3.0 do not name it in the text either. */
 bool refusal_is_of_old_release(struct slice reason)
 {
-    const struct slice start = SLICE(FROM_OLD_RELEASE);
-    return reason.len >= start.len && slice_equal((struct slice){reason.ptr, start.len}, start);
+    return begins_with(reason, SLICE("it runs a version ")) ||
+           begins_with(reason, SLICE("it runs weft 0.4."));
 }

@@ -12,7 +12,7 @@
 bool refusal_is_old_greeting(struct slice hello);
 /* Appends the whole message that refuses `hello`. */
 void refusal_write(struct slice hello, struct buffer *out);
-/* For the body of a LINK_REFUSAL: has a release up to 0.3.0 sent it? */
+/* For the body of a LINK_REFUSAL: has a release up to 0.4.0 sent it? */
 bool refusal_is_of_old_release(struct slice reason);
 
 #endif

@@ -29,7 +29,7 @@ struct secrets *secrets_create(const struct config *config)
 static void prove(const struct cluster_link *link, struct slice key, bool by_dialler,
                   uint8_t proof[HMAC_BYTES])
 {
-    const size_t len = link_greeting_bytes(link->protocol);
+    const size_t len = sizeof(struct link_greeting);
     uint8_t text[2 * sizeof(struct link_greeting) + 1];
     memcpy(text, link->is_dialled ? &link->own : &link->theirs, len);
     memcpy(text + len, link->is_dialled ? &link->theirs : &link->own, len);

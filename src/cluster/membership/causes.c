@@ -7,7 +7,7 @@ static const char *const texts[CAUSE_COUNT] = {
     [CAUSE_SECRET] = "It has another cluster-secret, and is not linked. Start all nodes with the same one",
     [CAUSE_VERSION] = "It has another replication protocol, and is not linked. See docs/operate/upgrades.md",
     [CAUSE_OLD_RELEASE] =
-        ("It runs weft 0.3.0 or older, and is not linked. Upgrade through 0.4.0, or stop all "
+        ("It runs weft 0.4.0 or older, and is not linked. Upgrade through 0.5.0, or stop all "
          "nodes and start them with this version (docs/operate/upgrades.md)"),
     [CAUSE_MALFORMED] =
         "It sent an invalid message, and its link was closed. Check its version and the network",
@@ -29,7 +29,7 @@ static const char *const texts[CAUSE_COUNT] = {
         ("It restores another part of the archive, and this node does not serve before it is linked "
          "with it. If it has stopped, start it again. Otherwise check cluster-seeds"),
     [CAUSE_WAITS_FOR_UPGRADE] =
-        ("This node does not serve while a member runs weft 0.3.0 or older. Start this node "
+        ("This node does not serve while a member runs weft 0.4.0 or older. Start this node "
          "with the release after that member's, or stop all older members and start them with this version"),
     [CAUSE_WAITS_FOR_DATA] =
         ("No node with data is found, though one was writing the archive. If it is gone for "

@@ -4,8 +4,9 @@
  *    only if the link's `protocol` has it.
  *  - A new rule of merging or voting, or a new form of frames and reports, which any member may relay. These
  *    must not differ between members. Raise PROTOCOL_NEWEST_RULE, and apply the rule only once all
- *    members speak that version (`usable_rules`). Its first use raises the member table's `rules`. That is
- *    never undone: they are gossiped and saved, and a node with an older protocol is no longer linked.
+ *    members speak that version (`usable_rules`). That raises the member table's `rules`, which is never
+ *    undone: they are gossiped and saved, and a node with an older protocol is no longer linked. Set
+ *    `defers_rules` in cluster_tell() until the rule's first use, so that other clusters can go back.
  *
  * Links reach back one release: PROTOCOL_OLDEST is the protocol of the previous one. A node always applies
  * its rules. So it raises `rules` to it when it serves, and peers of that release then apply them too. */
@@ -15,11 +16,11 @@
 #include <stdint.h>
 
 enum {
-    PROTOCOL_0_4 = 11,
-    PROTOCOL_0_5 = 12, /* docs/internals/link-protocol.md lists what it adds */
+    PROTOCOL_0_5 = 12,
+    PROTOCOL_0_6 = 13, /* list what it adds in docs/internals/link-protocol.md */
 
-    PROTOCOL_OLDEST = PROTOCOL_0_4,
-    PROTOCOL_NEWEST = PROTOCOL_0_5,
+    PROTOCOL_OLDEST = PROTOCOL_0_5,
+    PROTOCOL_NEWEST = PROTOCOL_0_6,
     PROTOCOL_NEWEST_RULE = PROTOCOL_0_5,
 };
 

@@ -73,14 +73,8 @@ static uint8_t *put_endpoint(uint8_t *at, const struct member_endpoint *endpoint
 
 size_t member_table_encode(const struct member_table *table, uint8_t out[MEMBER_TABLE_BYTES_MAX])
 {
-    return member_table_encode_for(table, PROTOCOL_NEWEST, out);
-}
-
-size_t member_table_encode_for(const struct member_table *table, unsigned protocol,
-                               uint8_t out[MEMBER_TABLE_BYTES_MAX])
-{
     out[0] = FORMAT_WITH_VERSIONS;
-    for (unsigned node = 1; node < ORIGIN_NODES && protocol >= PROTOCOL_0_5; node++)
+    for (unsigned node = 1; node < ORIGIN_NODES; node++)
         if (table->entries[node].site[0]) out[0] = FORMAT_WITH_SITES;
     uint8_t *at = put(out + 1, &table->cluster_id, sizeof table->cluster_id);
     at = put(varint_put(at, table->factor_version), &table->factor, 1);

@@ -11,10 +11,11 @@
  *             [ site length | site ]
  *
  * Format 3 has the factor, the rules and each entry's protocol. Format 4 adds the sites, and is written only
- * if there is one, and not for peers of 0.4.0. Files of earlier
- * releases may have format 2, with the factor, or format 1. `reuse` is 0 without a reused origin, 2 if this
- * process reuses it, and 1 if an earlier one did. An entry has its other optional parts if flags 8, 32 and 64
- * are set. Numbers without a width are varints. Pure. Tests: test/unit/cluster/membership_table_test.c. */
+ * if there is one. Files of earlier releases may have format 2, with the factor, or format 1. `reuse` is 0
+ * without a reused origin, 2 if this process reuses it, and 1 if an earlier one did. An entry has its other
+ * optional parts if flags 8, 32 and 64 are set. Numbers without a width are varints.
+ *
+ * Pure. Tests: test/unit/cluster/membership_table_test.c. */
 #ifndef WEFT_CLUSTER_MEMBERSHIP_TABLE_H
 #define WEFT_CLUSTER_MEMBERSHIP_TABLE_H
 
@@ -97,8 +98,6 @@ static inline unsigned member_table_rules(const struct member_table *table)
 /* The newest protocol that all members are known to speak. */
 unsigned member_table_protocol(const struct member_table *table);
 size_t member_table_encode(const struct member_table *table, uint8_t out[MEMBER_TABLE_BYTES_MAX]);
-size_t member_table_encode_for(const struct member_table *table, unsigned protocol,
-                               uint8_t out[MEMBER_TABLE_BYTES_MAX]);
 /* Joins an encoded table. If any part of it is invalid, nothing changes. */
 enum member_join member_table_join(struct member_table *table, struct slice encoded);
 /* A bit for each node that has an entry and is not forgotten. */

@@ -5,7 +5,7 @@
  * On a slow line a parcel can take any time, behind frames or other parcels, or by its own size. An echo
  * queues behind all of that in both directions. So an exchange counts echoes instead of seconds, and its
  * other end has been silent only if several have returned (parcel.h). Seconds count where no echo can return:
- * with a peer of 0.4.0, and while either end holds the channel.
+ * while either end holds the channel.
  *
  * Tests: test/blackbox/cluster/slow_transfers_test.py. */
 #include "cluster/internal.h"
@@ -52,8 +52,7 @@ static void tick_link(struct cluster_link *link)
     struct cluster_thread *t = link->thread;
     const bool is_source = t->repair.link == link;
     const bool is_needed = is_source || atomic_load(&link->route->references) > 1;
-    const bool can_return = link->protocol >= PROTOCOL_0_5 && !link->is_held && !link->is_crowded &&
-                            !MUTANT(repair_gives_up_by_time);
+    const bool can_return = !link->is_held && !link->is_crowded && !MUTANT(repair_gives_up_by_time);
     const bool is_under_way = can_return && link->echo_sent_us;
     if (is_under_way && is_source)
         t->repair.has_progress |= t->now_us > link->echo_sent_us + PARCEL_ECHO_GAP_US;

@@ -27,7 +27,7 @@ struct parcel_route {
     uint64_t origin;
     uint64_t link; /* 0: it waits for one, until `waits_until_us` */
     int64_t waits_until_us;
-    uint64_t token;                    /* names it at both ends; 0: it ends with its link */
+    uint64_t token;                    /* names it at both ends */
     bool is_flowing;                   /* both ends know where it goes on */
     uint64_t received, forgotten;      /* parcels; the second are those sent before `kept` */
     struct parcel_queue waiting, kept; /* for the link; sent, and not acknowledged */

@@ -82,19 +82,15 @@ static void send_parcels(struct cluster_link *link)
     while (route->waiting.first && buffer_len(&link->out) < enough) {
         struct parcel *parcel = end_wait(route);
         const size_t begun = peer_message_begin(link, LINK_PARCEL);
-        const bool has_tie = parcel->tie && link->protocol >= PROTOCOL_0_5;
         write_byte(&link->out, parcel->kind | (parcel->is_optional ? KIND_IS_OPTIONAL : 0) |
-                                   (has_tie ? KIND_HAS_TIE : 0));
+                                   (parcel->tie ? KIND_HAS_TIE : 0));
         write_byte(&link->out, parcel->partition);
         write_varint(&link->out, parcel->exchange);
-        if (has_tie) write_varint(&link->out, parcel->tie);
+        if (parcel->tie) write_varint(&link->out, parcel->tie);
         buffer_append(&link->out, parcel->bytes, parcel->len);
         link_message_end(&link->out, begun);
         link->sent_parcels++;
-        if (route->token)
-            push(&route->kept, parcel);
-        else
-            parcel_free(parcel);
+        push(&route->kept, parcel);
     }
 }
 
@@ -134,7 +130,7 @@ static void take_acknowledgement(struct cluster_link *link, struct reader *reade
 static void acknowledge(struct cluster_link *link)
 {
     struct parcel_route *route = link->route;
-    if (route->unacked_bytes < ACK_BYTES || !route->token) return;
+    if (route->unacked_bytes < ACK_BYTES) return;
     const size_t begun = link_message_begin(&link->out, LINK_PARCELS_RECEIVED);
     write_varint(&link->out, route->received);
     link_message_end(&link->out, begun);
@@ -154,7 +150,7 @@ static struct parcel_route *begin_route(struct cluster_link *link)
     struct parcel_route *route = parcel_route_create(link->log->origin, link->log->node);
     if (!route) return NULL;
     route->link = link->id;
-    route->token = link->protocol >= PROTOCOL_0_5 ? link_token(link) : 0;
+    route->token = link_token(link);
     route->is_flowing = true;
     route->next = link->thread->routes->first;
     link->thread->routes->first = route;
@@ -166,7 +162,7 @@ static void close_route(struct routes *own, struct parcel_route *route)
     struct parcel_route **at = &own->first;
     while (*at != route) at = &(*at)->next;
     *at = route->next;
-    route->token = route->link = 0;
+    route->link = 0;
     route->is_flowing = false;
     while (route->kept.first) parcel_free(pop(&route->kept));
     while (route->waiting.first) parcel_free(end_wait(route));
@@ -194,7 +190,7 @@ void route_detach(struct cluster_link *link)
     struct cluster_thread *t = link->thread;
     struct parcel_route *route = link->route;
     link->route = NULL;
-    if (!route->token || t->stop_us || link->failure == CAUSE_MALFORMED) {
+    if (t->stop_us || link->failure == CAUSE_MALFORMED) {
         end_route(t, route);
         return;
     }
@@ -207,7 +203,6 @@ void route_detach(struct cluster_link *link)
 static void tell_position(struct cluster_link *link)
 {
     const struct parcel_route *route = link->route;
-    if (!route->token) return;
     const size_t begun = link_message_begin(&link->out, LINK_PARCELS_RESUME);
     write_word(&link->out, route->is_flowing ? 0 : route->token);
     write_varint(&link->out, route->received);

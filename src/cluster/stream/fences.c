@@ -61,7 +61,7 @@ static void fill(struct cluster_link *link)
 {
     struct cluster_thread *t = link->thread;
     update_own_fence(t);
-    if (LIKELY(link->told_fences == t->fences->version) || link->protocol < PROTOCOL_0_5) return;
+    if (LIKELY(link->told_fences == t->fences->version)) return;
     for (const struct replog *log = t->all_logs; log; log = log->next) {
         const bool may_be_forgotten = log->is_unlisted || (log->has_ended && !log->received);
         if (log->fence.version <= link->told_fences || may_be_forgotten) continue;

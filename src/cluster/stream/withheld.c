@@ -15,8 +15,7 @@
 static bool is_concerned(const struct cluster_link *link)
 {
     const struct cluster_thread *t = link->thread;
-    return link->state == LINK_OPEN && link->protocol >= PROTOCOL_0_5 &&
-           t->distances.far & node_id_bit(link->log->node);
+    return link->state == LINK_OPEN && t->distances.far & node_id_bit(link->log->node);
 }
 
 void withheld_begin(const struct cluster_link *link, struct link_follow *follow)

@@ -4,13 +4,8 @@
  * node repeats only one partition. On a cluster member each step also shows the same range of hashes in the
  * partition's sibling (store/keyspace.h), so a key that enters or leaves the home is in one of the two.
  *
- * Members of 0.4.0 expect the home keys to come last, as part of the last partition. Beside them, the
- * siblings have cursors of their own:
- *
- *      45  44                               8 7         0
+ *      45                                  8 7         0
  *     | in the table                         | partition |
- *     | 0 | in the table                     |    255    |
- *     | 1 | sibling's ID | in its table      |    255    |
  *
  * The dispatcher reads the low byte and runs the command where that partition is. Compared with a real Redis
  * by test/differential; test/unit/command/command_scan_test.c.
@@ -22,7 +17,6 @@
 #include "command/key/scan_cursor.h"
 
 #define EXPIRE_STEPS 64
-#define INDEX_SHIFT  37 /* of a sibling's index in the keyspace, whose top bit is the 1 */
 
 struct scan_options {
     struct slice pattern; /* ptr NULL: any */
@@ -34,7 +28,7 @@ struct scan_walk {
     struct reply *reply;
     const struct scan_options *options;
     uint64_t seen, shown;
-    unsigned index;    /* of the table, in the keyspace */
+    unsigned index;    /* of the partition */
     uint64_t step_end; /* hashes from here on belong to the next step; 0: none do */
     struct scan_cursor cursor;
 };
@@ -101,10 +95,9 @@ static void bury_dead(struct command_context *ctx, struct partition *partition)
         partition_expire(partition, EXPIRE_STEPS);
 }
 
+/* The last partition leaves the top bit clear: to a member of 0.5.0, that bit names a sibling. */
 static struct scan_format format_of(unsigned index)
 {
-    if (index >= PARTITION_COUNT)
-        return (struct scan_format){.position_bits = 10, .tag_bits = 13, .counter_bits = 6};
     return (struct scan_format){
         .position_bits = index == HOME_PARTITION ? 14 : 15, .tag_bits = 17, .counter_bits = 6};
 }
@@ -117,8 +110,7 @@ static bool covers(const struct command_context *ctx, unsigned index)
 /* The sibling that is walked together with this table, or NULL. */
 static struct partition *companion_of(const struct command_context *ctx, unsigned index)
 {
-    if (index >= PARTITION_COUNT || ctx->has_old_members || ctx->hides_home) return NULL;
-    return ctx->partitions[index]->sibling;
+    return ctx->hides_home ? NULL : ctx->partitions[index]->sibling;
 }
 
 static uint64_t count_keys(const struct command_context *ctx, unsigned index)
@@ -128,41 +120,14 @@ static uint64_t count_keys(const struct command_context *ctx, unsigned index)
            (companion ? partition_keys(companion, ctx->db) : 0);
 }
 
-static bool names_sibling(uint64_t cursor)
-{
-    return cursor % PARTITION_COUNT == HOME_PARTITION && cursor >> INDEX_SHIFT >= PARTITION_COUNT &&
-           !(cursor >> SCAN_CURSOR_BITS);
-}
-
-bool scan_visits_siblings(const struct command_context *ctx, uint64_t cursor)
-{
-    return ctx->has_old_members || names_sibling(cursor);
-}
-
 /* Tables from index `end` on are not locked. False: it has replied with an error. */
 static bool begin_walk(struct command_context *ctx, uint64_t number, unsigned end, struct scan_walk *walk)
 {
     walk->index = number % PARTITION_COUNT;
     if (number >> SCAN_CURSOR_BITS) number = 0;
-    if (names_sibling(number)) {
-        walk->index = (unsigned)(number >> INDEX_SHIFT);
-        number %= UINT64_C(1) << INDEX_SHIFT;
-    }
-    if (walk->index >= keyspace_count(ctx->partitions)) {
-        reply_error(ctx->reply, "ERR invalid cursor: it is from a node with home keys. Start again from 0");
-        return false;
-    }
     return scan_cursor_read(&walk->cursor, ctx, format_of(walk->index),
                             covers(ctx, walk->index) ? number / PARTITION_COUNT : 0,
                             walk->index < end ? count_keys(ctx, walk->index) : 0);
-}
-
-/* The first index from this one on that may have keys to show; `count` if there is none. */
-static unsigned next_index(const struct command_context *ctx, unsigned index, unsigned count)
-{
-    while (index < count && !covers(ctx, index)) index++;
-    const bool is_at_siblings = index >= PARTITION_COUNT && index < count;
-    return is_at_siblings && !home_store_has_keys(home_store_in(ctx->partitions), false) ? count : index;
 }
 
 /* Shows the keys of a bucket, and those with the same range of hashes in the other table, which may be NULL.
@@ -200,15 +165,13 @@ static void walk_tables(struct command_context *ctx, unsigned end, struct scan_w
     }
 }
 
-/* `count`: of the tables that have a cursor of their own. */
-static uint64_t next_cursor(const struct command_context *ctx, unsigned end, unsigned count,
-                            const struct scan_walk *walk)
+static uint64_t next_cursor(const struct command_context *ctx, unsigned end, const struct scan_walk *walk)
 {
-    const unsigned index = next_index(ctx, walk->index, count);
-    if (index == (MUTANT(scan_ends_with_shard) ? end : count)) return 0;
+    unsigned index = walk->index;
+    while (index < PARTITION_COUNT && !covers(ctx, index)) index++;
+    if (index == (MUTANT(scan_ends_with_shard) ? end : PARTITION_COUNT)) return 0;
     DCHECK(index == walk->index || !walk->cursor.at);
-    const uint64_t table = index < PARTITION_COUNT ? index : (uint64_t)index << INDEX_SHIFT | HOME_PARTITION;
-    return table | scan_cursor_number(&walk->cursor) * PARTITION_COUNT;
+    return index | scan_cursor_number(&walk->cursor) * PARTITION_COUNT;
 }
 
 void cmd_scan(struct command_context *ctx)
@@ -223,12 +186,10 @@ void cmd_scan(struct command_context *ctx)
     size_t start = reply_len(ctx->reply);
     struct scan_walk walk = {.reply = ctx->reply, .options = &options};
     unsigned end = cursor % PARTITION_COUNT + ctx->scan_partitions;
-    const unsigned count =
-        scan_visits_siblings(ctx, cursor) ? keyspace_count(ctx->partitions) : PARTITION_COUNT;
-    if (end > count) end = count;
+    if (end > PARTITION_COUNT) end = PARTITION_COUNT;
     if (!begin_walk(ctx, cursor, end, &walk)) return;
     walk_tables(ctx, end, &walk);
-    scan_reply_prepend(ctx->reply, start, next_cursor(ctx, end, count, &walk), walk.shown);
+    scan_reply_prepend(ctx->reply, start, next_cursor(ctx, end, &walk), walk.shown);
 }
 
 void cmd_keys(struct command_context *ctx)

@@ -23,13 +23,6 @@ static uint64_t own_tag(const struct command_context *ctx)
     return prng_mix(&seed) * TAG_NODES + (uint64_t)ctx->config->cluster_node_id % TAG_NODES;
 }
 
-/* Members of 0.4.0 mostly continue from any position, so restarts beside them would never end. This node then
- * acts as they do, except on a home key, which one node serves at a time. */
-static bool restarts_beside_old_members(const struct command_context *ctx)
-{
-    return ctx->command->route == COMMAND_ROUTE_SCAN ? ctx->visible != NULL : !ctx->env->peers;
-}
-
 bool scan_cursor_read(struct scan_cursor *cursor, const struct command_context *ctx,
                       struct scan_format format, uint64_t number, uint64_t size)
 {
@@ -44,11 +37,6 @@ bool scan_cursor_read(struct scan_cursor *cursor, const struct command_context *
     cursor->counter = highest_bit(counter);
     if (tag == low_bits(cursor->tag, format.tag_bits)) return true;
     if (MUTANT(scan_trusts_foreign_cursor)) return true;
-    if (UNLIKELY(ctx->has_old_members)) {
-        if (restarts_beside_old_members(ctx)) cursor->at = 0;
-        cursor->counter = 1;
-        return true;
-    }
 
     cursor->counter = counter + 1;
     if (MUTANT(scan_restarts_for_ever)) cursor->counter = 1;

@@ -62,9 +62,6 @@ static inline bool scan_cursor_includes(const struct scan_cursor *cursor, struct
     return !cursor->end || hash_bytes(element.ptr, element.len, cursor->hash_seed) < cursor->end;
 }
 
-/* Does SCAN go through the siblings after the last partition, instead of together with each? See scan.c. */
-bool scan_visits_siblings(const struct command_context *ctx, uint64_t cursor);
-
 /* Puts a cursor and a count in front of the strings that were written from `start` on. */
 void scan_reply_prepend(struct reply *reply, size_t start, uint64_t number, uint64_t count);
 

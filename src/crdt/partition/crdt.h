@@ -48,8 +48,6 @@ struct crdt_node {
     /* Takes an eviction notice and its vector (notices.h), valid during the call. May be NULL. */
     void (*notify)(void *context, struct crdt *crdt, struct slice dots, struct slice notice);
     _Atomic bool shares_evictions, all_members_evict;
-    _Atomic bool marks_writes; /* all members know the marks on the writes of documents (json/merge/tree.h) */
-    _Atomic bool has_marked;   /* this process has made one */
     _Atomic bool is_short_of_room; /* for metadata, so compaction postpones nothing */
     uint32_t large_cells;          /* a key with more is large; set by crdt_node_init() */
     uint32_t span_bytes;           /* of a partition's WAL between two passes that it records; the same */

@@ -17,17 +17,15 @@ static void send_change(struct open_key *k, struct change *change)
 /* ---- whole documents ---- */
 
 /* Derived writes must be the same whenever they are made, so they have no mark. */
-static bool take_mark(const struct open_key *k)
+static bool has_mark(const struct open_key *k)
 {
-    struct crdt_node *node = k->crdt->node;
-    if (!atomic_load_explicit(&node->marks_writes, memory_order_relaxed) || k->crdt->derivation) return false;
-    if (!atomic_load_explicit(&node->has_marked, memory_order_relaxed)) atomic_store(&node->has_marked, true);
-    return true;
+    if (MUTANT(json_writes_lack_marks)) return false;
+    return !k->crdt->derivation;
 }
 
 static struct slice place_root(const struct open_key *k, bool creates, uint64_t dot, struct position *room)
 {
-    if (!take_mark(k)) return SLICE("");
+    if (!has_mark(k)) return SLICE("");
     if (!creates) return json_place_of_ordinal(0, room);
     position_at_end(room, POSITION_TAIL, dot);
     return position_name(room);
@@ -230,7 +228,7 @@ static bool insert(struct open_key *k, const struct json_edit *edit)
     const struct json_item item = {edit->name, edit->text};
     const struct json_row before = json_row_at(d.w.document, d.row.index - 1);
     struct position rooms[3];
-    if (d.row.role != ROW_SHOWN && edit->creates && take_mark(k)) {
+    if (d.row.role != ROW_SHOWN && edit->creates && has_mark(k)) {
         position_at_end(rooms, POSITION_TAIL, d.dot);
         return publish_write(&d, (struct json_step){position_name(rooms), d.dot}, item);
     }

@@ -14,9 +14,9 @@
  * Writes with the same name in an object, or else with the same place, are *rivals* for one *slot*.
  * The newest shows. The others stay as losers until all members have seen both.
  *
- * Once all members know them, writes have *marks* in their steps. A *creation*, by NX or a merge patch, is at
- * the tail and repeats its dot. Concurrent ones show as one value (unite.c). Any other root has the ordinal
- * 0. A root with either mark loses to a later DEL.
+ * Writes have *marks* in their steps. A *creation*, by NX or a merge patch, is at the tail and repeats its
+ * dot. Concurrent ones show as one value (unite.c). Any other root has the ordinal 0. A root with either mark
+ * loses to a later DEL. Derived writes have no mark, and neither have some that releases up to 0.5.0 made.
  *
  * An array element exists as long as its first write does, of which a *stub* is left once it is overwritten.
  * The sums of a number and the appended pieces of a string are cells inside it.

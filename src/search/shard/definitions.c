@@ -15,22 +15,11 @@
 
 typedef bool definition_change(struct command_context *ctx, struct search_error *error);
 
-/* A member that has gone back to 0.4.0 takes definitions for broken libraries, so they can be removed. */
-static bool suits_old_members(const struct command_context *ctx)
-{
-    return ctx->command->handler == cmd_ft_aliasdel ||
-           (ctx->command->handler == cmd_ft_dropindex &&
-            !command_drops_documents(ctx->command, ctx->argv, ctx->argc));
-}
-
 static void run_change(struct command_context *ctx, definition_change *change)
 {
     struct search_error error = {{0}};
     const uint64_t id = libraries_sources(shard_node(ctx->shard), SOURCE_LIBRARY)->last_id;
-    if (ctx->has_old_members && !suits_old_members(ctx))
-        search_fail(&error, "ERR Search can be used once all members run weft 0.5.0 or later");
-    else if (!catalog_update(ctx->shard))
-        search_lack_memory(&error);
+    if (!catalog_update(ctx->shard)) search_lack_memory(&error);
     const bool works = !error.text[0] && change(ctx, &error);
     libraries_changed(ctx->shard, SOURCE_LIBRARY, id);
     if (works)
@@ -207,7 +196,7 @@ static bool only_reads(const struct command_context *ctx)
 /* NULL: it has no documents to delete here, or will be refused. */
 static struct definition *find_index_to_empty(const struct command_context *ctx)
 {
-    if (!command_drops_documents(ctx->command, ctx->argv, ctx->argc) || ctx->has_old_members ||
+    if (!command_drops_documents(ctx->command, ctx->argv, ctx->argc) ||
         relay_answers(ctx->session)->were_asked)
         return NULL;
     return catalog_resolve(ctx->shard, ctx->argv[1]);

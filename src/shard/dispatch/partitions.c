@@ -1,5 +1,4 @@
 /* The partitions that a command needs. */
-#include "command/key/scan_cursor.h"
 #include "shard/internal.h"
 #include "shard/pubsub/topic.h"
 
@@ -13,15 +12,12 @@ static void scan_partitions(const struct shard *shard, uint8_t db, const struct 
     for (int i = 2; i + 1 < argc; i += 2)
         if (slice_is_word(argv[i], "COUNT")) number_parse_i64(argv[i + 1].ptr, argv[i + 1].len, &count);
     struct partition *const *partitions = shard->node->partitions;
-    const bool siblings_follow = partitions[0]->sibling && scan_visits_siblings(&shard->ctx, cursor);
     for (unsigned p = cursor & (PARTITION_COUNT - 1); p < PARTITION_COUNT; p++) {
         bitmap_add(out, p);
         count -= (int64_t)partition_seems_to_have(partitions[p], db);
-        if (partitions[p]->sibling && !siblings_follow)
-            count -= (int64_t)partition_seems_to_have(partitions[p]->sibling, db);
-        if (count <= 0 && p != HOME_PARTITION) return;
+        if (partitions[p]->sibling) count -= (int64_t)partition_seems_to_have(partitions[p]->sibling, db);
+        if (count <= 0) return;
     }
-    if (siblings_follow && home_store_has_keys(home_store_in(partitions), false)) *out = bitmap_all();
 }
 
 uint16_t dispatch_scannable(const struct bitmap256 *held, const struct slice *argv)
@@ -30,7 +26,7 @@ uint16_t dispatch_scannable(const struct bitmap256 *held, const struct slice *ar
     command_parse_cursor(argv[1], &cursor);
     unsigned first = cursor & (PARTITION_COUNT - 1), end = first;
     while (end < PARTITION_COUNT && bitmap_has(held, end)) end++;
-    return (uint16_t)((bitmap_covers(*held, bitmap_all()) ? KEYSPACE_PARTITIONS_MAX : end) - first);
+    return (uint16_t)(end - first);
 }
 
 /* Of the channels that a command names: a subcommand's name comes first. Without any: of all that its session

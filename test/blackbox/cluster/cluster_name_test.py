@@ -202,7 +202,7 @@ def an_importer_warns_of_a_silent_seeds_old_disk(t):
 
 @suite.test
 def a_cluster_of_the_last_release_is_named_node_by_node(t):
-    with Cluster(t, 3, first=2, args=STORED, binary=releases.released_server('0.4.0')) as cluster:
+    with Cluster(t, 3, first=2, args=STORED, binary=releases.released_server(releases.LAST)) as cluster:
         cluster.call(1, 'SET', 'k', 'old')
         cluster.binary = t.options.server
         cluster.add(3, *NAME)

@@ -95,7 +95,7 @@ def a_relayed_peer_and_a_node_that_is_cut_off(t):
             wait_until(lambda: 'cut-off' in causes(third), PATIENCE_S, 'DOCTOR finds it', 0.2)
             true(int(cluster.peer(1, 3)['unheard_ms']) > 0, cluster.info(1))
             equal(cluster.peer(1, 3)['version'], one.info()['weft_version'], 'also of a member that is out of reach')
-            equal([cluster.info(1)['cluster_protocol' + x] for x in ('', '_required')], ['12', '11'])
+            equal([cluster.info(1)['cluster_protocol' + x] for x in ('', '_required')], ['13', '12'])
             equal(health(one), [200, 200, 200])
             cluster.network.heal()
             wait_for(lambda: health(third), [200, 200, 200])

@@ -10,7 +10,6 @@ from harness import Suite, equal, true  # noqa: E402
 from homes import homed, insist, others, wait_home, wait_said  # noqa: E402
 from listeners import CLOSED, cut_off, hear_until, roles, subscribe  # noqa: E402
 from queries import FLUSH, Tracker  # noqa: E402
-import releases  # noqa: E402
 from server import free_port  # noqa: E402
 import resp  # noqa: E402
 
@@ -163,22 +162,6 @@ def a_publisher_stays_and_an_absent_member_does_not_reorder_its_messages(t):
         again = subscribe(cluster.nodes[away])
         c('PUBLISH', 'news', 'last')
         equal(hear_until(again, b'last'), [b'last'])
-
-
-@suite.test
-def a_publisher_is_closed_if_a_member_knows_no_fences(t):
-    old = releases.released_server('0.4.0')
-
-    def prepare(node, server):
-        server.binary = old if node == 3 else server.binary
-    with homed(t, 3, keys='*', prepare=prepare) as cluster:
-        cut_off(cluster, 3)
-        near = others(cluster, wait_home(cluster, [1, 2], but=3))[0]
-        c = publish_without(cluster, 3, near)
-        c.send([('PUBLISH', 'news', 'would overtake')])
-        true(c.at_end(), 'it is closed')
-        wait_said(cluster.nodes[near], b'disconnects a publisher')
-        equal(cluster.call(near, 'PUBLISH', 'other', 'anew'), 0)
 
 
 if __name__ == '__main__':

@@ -11,7 +11,6 @@ from homes import insist, local_size, others, start_again, wait_home  # noqa: E4
 from loads import (expect_closed, library, load, load_a_part, rdb_file, rdb_library, rdb_strings,  # noqa: E402
                    rests_in, stage, status, upload)
 from queries import fails, wait_info  # noqa: E402
-from releases import released_server  # noqa: E402
 from server import PATIENCE_S  # noqa: E402
 
 suite = Suite('load-home', spread=True)
@@ -143,18 +142,6 @@ def the_data_has_to_fit_on_every_member(t):
         error = rests_in(c, 'failed')['error']
         true('on node %d' % small in error, error)
         equal(insist(cluster.nodes[wait_home(cluster)], 'DBSIZE'), 101)
-
-
-@suite.test
-def a_member_of_the_previous_release_prevents_a_load(t):
-    def prepare(node, server):
-        if node == 1:
-            server.binary = released_server('0.4.0')
-    with Cluster(t, 3, CONSISTENT, prepare=prepare) as cluster:
-        fails(cluster.nodes[2].conn().call('LOAD STAGE UPLOAD 9'), 'ERR', '0.5.0')
-        end(cluster.nodes[1], True)
-        wait_home(cluster, but=1)
-        fails(cluster.nodes[2].conn().call('LOAD STAGE UPLOAD 9'), 'ERR', '0.5.0')
 
 
 if __name__ == '__main__':

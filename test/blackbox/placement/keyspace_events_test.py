@@ -8,7 +8,6 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 from cluster import QUICK, Cluster, number  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from placement import DURABLE, key_on, local_keys, placed, set_factor  # noqa: E402
-import releases  # noqa: E402
 import resp  # noqa: E402
 
 suite = Suite('keyspace-events')
@@ -255,22 +254,6 @@ def a_full_queue_disconnects(t):
         check_closed(cluster, 1, subscriber, cause)
         cluster.settle(copies=1)
         check_hears_all(cluster, subscribe(cluster, 1))
-
-
-@suite.test
-def a_holder_of_0_4_0_is_no_source(t):
-    old = releases.released_server('0.4.0')
-
-    def prepare(node, server):
-        server.binary = old if node == 3 else server.binary
-    with Cluster(t, 3, [*QUICK, '--topology', 'partitioned', *ON[2:]], prepare=prepare) as cluster:
-        cluster.call(1, 'CONFIG', 'SET', 'cluster-keyspace-events', 'yes')
-        cluster.settle(copies=2)
-        subscriber = subscribe(cluster, 1)
-        check_hears_all(cluster, subscriber)
-        cluster.lose(2)
-        check_closed(cluster, 1, subscriber, 'node 2 has lost its link')
-        check_refused(cluster, 1, 'node 3 runs weft 0.4.0')
 
 
 if __name__ == '__main__':

@@ -1,4 +1,4 @@
-"""The cluster port of a serving member of a release up to 0.3.0, as far as a node of this release gets to see it:
+"""The cluster port of a serving member of a release up to 0.4.0, as far as a node of this release gets to see it:
 its answers to surveys (src/cluster/adopt/survey.h) and greetings, and its own greeting."""
 import contextlib
 import hmac
@@ -12,10 +12,11 @@ from relay import message
 HELLO, CHALLENGE, REFUSAL, STANDINGS = 1, 2, 5, 31  # kinds of message
 SURVEY_VERSION = 8
 MEMBER = 8  # the last phase of an adoption
-VERSIONS = {'0.1.0': 8, '0.2.0': 9, '0.3.0': 10}
+VERSIONS = {'0.1.0': 8, '0.2.0': 9, '0.3.0': 10, '0.4.0': 11}
 REASONS = {'0.1.0': b"it runs a version too far from this one's. Upgrade by one release at a time",
            '0.2.0': b'it runs a version with another replication protocol',  # a page of its manual follows
-           '0.3.0': b'it runs a version with another replication protocol (docs/operate/upgrades.md)'}
+           '0.3.0': b'it runs a version with another replication protocol (docs/operate/upgrades.md)',
+           '0.4.0': b'it runs weft 0.4.0, which has another replication protocol (docs/operate/upgrades.md)'}
 
 
 def read_message(stream):

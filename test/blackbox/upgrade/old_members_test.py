@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""An operator has skipped a release, and starts this one beside members of 0.1.0, 0.2.0 or 0.3.0.
+"""An operator has skipped a release, and starts this one beside members of 0.1.0 to 0.4.0.
 
 Those members are mocks (old_member.py), and the nodes' files are the fixtures of test/released.
 
@@ -21,9 +21,9 @@ from server import PATIENCE_S, free_port  # noqa: E402
 
 suite = Suite('old members')
 START_WAIT_S = 1
-NOT_LINKED = ('It runs weft 0.3.0 or older, and is not linked. Upgrade through 0.4.0, or stop all nodes and start them '
+NOT_LINKED = ('It runs weft 0.4.0 or older, and is not linked. Upgrade through 0.5.0, or stop all nodes and start them '
               'with this version (docs/operate/upgrades.md)')
-NOT_SERVING = 'This node does not serve while a member runs weft 0.3.0 or older'
+NOT_SERVING = 'This node does not serve while a member runs weft 0.4.0 or older'
 
 
 def members(t, size, *args):
@@ -100,6 +100,11 @@ def a_node_waits_beside_0_3_0_until_all_are_upgraded(t):
 
 
 @suite.test
+def a_node_waits_beside_0_4_0_until_all_are_upgraded(t):
+    upgrade_one_and_then_the_other(t, '0.4.0')
+
+
+@suite.test
 def data_of_0_1_0_stays_unchanged_beside_an_old_member(t):
     for release in VERSIONS:
         new, old = members(t, 2, '--cluster-upgrade-source', 'yes', '--save', '3600 1')
@@ -158,7 +163,7 @@ def an_old_member_is_told_what_to_do(t):
         for release in VERSIONS:
             kind, reason = greet(release, 2, s.cluster_port)
             equal(kind, REFUSAL)
-            true(b'Upgrade through 0.4.0, or stop all nodes and start them with' in reason, reason)
+            true(b'Upgrade through 0.5.0, or stop all nodes and start them with' in reason, reason)
 
 
 @suite.test
@@ -176,7 +181,7 @@ def a_cluster_serves_while_a_member_of_0_2_0_is_away_or_comes_back_unchanged(t):
     stored.unpack('0.2.0/member-2', late.dir)
     new.start()
     wait_until(lambda: serves(new), PATIENCE_S, 'it serves')
-    equal([new.info('cluster')[name] for name in ('cluster_peers', 'cluster_protocol')], ['1', '11'])
+    equal([new.info('cluster')[name] for name in ('cluster_peers', 'cluster_protocol')], ['1', '12'])
     with OldMember('0.2.0', 2, late.cluster_port):
         wait_for_trouble(new, NOT_LINKED)
         stored.assert_holds(new, '0.2.0/member-1')

@@ -18,13 +18,21 @@ TICKET = ('INCR', b'h:ticket')
 def writes_of(node, number):
     item, document = b'%d:%d' % (node, number), DOCUMENTS[number % len(DOCUMENTS)]
     return [('SET', item, item), ('INCR', b'n%d' % (number % COUNTERS)), ('RPUSH', 'h:list', item),
-            ('JSON.ARRAPPEND', document, '$', b'"%s"' % item), ('BF.ADD', document + ':filter', item), TICKET]
+            ('JSON.ARRAPPEND', document, '$', b'"%s"' % item), ('BF.ADD', document + ':filter', item),
+            ('HSET', b'indexed:' + item, 'node', node), TICKET]
+
+
+def count_indexed(server):
+    """-1 after an error."""
+    with server.conn() as c:
+        kind, reply = c.call('FT.SEARCH', 'index', '*', 'LIMIT', 0, 0)
+    return -1 if kind == '-' else reply[0][1]
 
 
 class Load:
-    """A client for each node. It sets new keys, increments counters and adds to documents and filters, which most often
-    lie on other nodes. It also pushes to a list and draws tickets, which are home keys if `has_home`. It connects again
-    when it is closed, and never repeats a write."""
+    """A client for each node. It sets new keys, increments counters, and adds to documents, filters and a search index,
+    which most often lie on other nodes. It also pushes to a list and draws tickets, which are home keys if `has_home`.
+    It connects again when it is closed, and never repeats a write."""
 
     def __init__(self, nodes, has_home=True):
         self.nodes, self.has_home, self.is_running = nodes, has_home, True
@@ -63,17 +71,20 @@ class Load:
                     time.sleep(0.005)
 
     def wait(self):
-        """Until every node has acknowledged more writes of each kind."""
+        """Until every node has acknowledged more writes of each kind, and its searches find those of all nodes."""
         def goes_on(node):
             writes = self.acknowledged[node][before[node]:]
             counts = collections.Counter((words[0], words == TICKET) for words in writes)
             return len(counts) == len(writes_of(node, 0)) and min(counts.values()) >= 20
         before = {node: len(writes) for node, writes in self.acknowledged.items()}
         wait_until(lambda: all(map(goes_on, self.nodes)), 60, 'every node takes writes')
+        least = sum(words[0] == 'HSET' for writes in self.acknowledged.values() for words in list(writes))
+        wait_until(lambda: all(count_indexed(s) >= least for s in self.nodes.values()), 60, 'searches find them', 0.05)
 
     def __enter__(self):
         for key in DOCUMENTS:
             insist(self.nodes[1], 'JSON.SET', key, '$', '[]')
+        equal(insist(self.nodes[1], 'FT.CREATE', 'index', 'PREFIX', 1, 'indexed:', 'SCHEMA', 'node', 'TAG'), b'OK')
         wait_until(lambda: all(insist(s, 'EXISTS', key) for s in self.nodes.values() for key in DOCUMENTS), 60,
                    'all nodes have the documents')
         for thread in self.threads:
@@ -94,13 +105,18 @@ class Load:
                      for key in DOCUMENTS for item in json.loads(insist(server, 'JSON.GET', key) or '[]'))
         asked = [words for words in possible if words[0] in ('SET', 'INCR')]
         added = [words for words in possible if words[0] == 'BF.ADD']
+        hashes = [words for words in possible if words[0] == 'HSET']
         with server.conn() as c:
+            for words, reply in zip(hashes, c.pipeline([('HEXISTS', *words[1:3]) for words in hashes])):
+                found[words] = int(reply == (':', 1))
             for words, reply in zip(added, c.pipeline([('BF.EXISTS', *words[1:]) for words in added])):
                 found[words] = int(reply == (':', 1))
             for words, (kind, value) in zip(asked, c.pipeline([('GET', words[1]) for words in asked])):
                 if kind != '-':
                     found[words] = int(value or 0) if words[0] == 'INCR' else int(value == words[2])
-        return ([('lost', words) for words in acknowledged - found] +
+        unindexed = sum(found[words] for words in hashes) - count_indexed(server)
+        return ([('missing from the index', unindexed)] * bool(unindexed) +
+                [('lost', words) for words in acknowledged - found] +
                 [('refused or run twice', words) for words in found - possible])
 
     def tickets_of_two_homes(self):

@@ -11,9 +11,9 @@ import stored  # noqa: E402
 from archives import Bucket, archived  # noqa: E402
 from backups import go_back  # noqa: E402
 from cluster import QUICK, Cluster, Writers, at_once  # noqa: E402
-from harness import Suite, equal, true, wait_until  # noqa: E402
+from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 from homes import change, homed, insist  # noqa: E402
-from old_member import REFUSAL, OldMember, greet  # noqa: E402
+from old_member import CHALLENGE, REFUSAL, OldMember, greet  # noqa: E402
 from queries import fails, scan  # noqa: E402
 from releases import LAST, begin, end, released_server, replace  # noqa: E402
 from rolling_load import Load  # noqa: E402
@@ -21,7 +21,7 @@ from server import free_port  # noqa: E402
 from slots import wait_agreed  # noqa: E402
 
 suite = Suite('rolling upgrade')
-LAST_PROTOCOL = '11'
+LAST_PROTOCOL, PROTOCOL = '12', '13'
 DURABLE = ['--appendonly', 'yes', '--appendfsync', 'always']
 FACTOR = ['--cluster-replication-factor', 2]
 
@@ -69,10 +69,10 @@ def a_single_node_is_upgraded_and_goes_back(t):
     equal({('lost', words) for words in added} - set(load.problems(s)), set(), 'the check would notice a loss')
 
 
-def roll_topology(t, topology, copies):
+def roll_topology(t, topology, copies, each=lambda node: ()):
     """With its defaults. One node also goes back."""
     old, new = released_server(LAST), t.options.server
-    with Cluster(t, 3, ['--topology', topology], binary=old) as cluster:
+    with Cluster(t, 3, ['--topology', topology], binary=old, each=each) as cluster:
         with Load(cluster.nodes, has_home=topology == 'consistent') as load:
             roll(cluster, load, [(1, new), (2, new), (1, old), (3, new), (1, new)], copies)
         load.judge(cluster.nodes.values())
@@ -91,6 +91,34 @@ def an_active_active_cluster_rolls(t):
 @suite.test
 def a_partitioned_cluster_rolls(t):
     roll_topology(t, 'partitioned', copies=2)
+
+
+@suite.test
+def a_cluster_with_sites_rolls(t):
+    roll_topology(t, 'active-active', copies=3, each=lambda node: ['--cluster-site', 'eu' if node < 3 else 'us'])
+
+
+@suite.test
+def a_cluster_that_could_still_go_back_to_0_4_0_rolls(t):
+    """0.5.0 requires its own protocol only after a write to a document. This release always applies its rules."""
+    def required():
+        return {cluster.info(node)['cluster_protocol_required'] for node in cluster.nodes}
+
+    old, new = released_server(LAST), t.options.server
+    with Cluster(t, 3, DURABLE, binary=old) as cluster:
+        cluster.call(1, 'SET', 'key', 'old')
+        equal(required(), {'11'})
+        for step, (node, binary) in enumerate([(1, new), (1, old), (2, new), (3, new), (1, new)]):
+            replace(cluster.nodes[node], binary)
+            cluster.settle()
+            wait_for(required, {LAST_PROTOCOL})
+            cluster.network.isolate(node)
+            for writer in cluster.nodes:
+                cluster.call(writer, 'JSON.MERGE', 'doc%d' % step, '$', '{"from%d":1}' % writer)
+            cluster.network.heal()
+            cluster.wait_equal()
+            equal(sorted(cluster.call(node, 'JSON.OBJKEYS', 'doc%d' % step)), [b'from1', b'from2', b'from3'])
+            equal(cluster.call(node, 'GET', 'key'), b'old')
 
 
 @suite.test
@@ -326,7 +354,7 @@ def members_of_both_versions_show_and_acknowledge_each_other(t):
         replace(cluster.nodes[1], t.options.server)
         shows(1, {2: version, 3: LAST}, LAST_PROTOCOL)
         begin(cluster.nodes[3], t.options.server)
-        shows(1, {2: version, 3: version}, '12')
+        shows(1, {2: version, 3: version}, PROTOCOL)
         equal(cluster.nodes[1].conn()('WAITAOF', 1, 2, 0), [1, 2])
 
 
@@ -360,21 +388,22 @@ def both_versions_show_the_same_slots_while_a_member_of_0_2_0_is_away(t):
 
 
 @suite.test
-def a_member_of_0_3_0_is_shut_out_only_once_a_new_node_serves(t):
-    """Until then, 0.4.0 links with that member, and refuses the types that it lacks."""
-    with stored.restarted(t, 3, '0.3.0/stopped', QUICK, first=2, binary=released_server('0.4.0')) as cluster:
+def a_member_of_0_4_0_is_shut_out_only_once_a_new_node_serves(t):
+    """Until then, 0.5.0 links with that member, and makes no write that it would misread."""
+    with stored.restarted(t, 3, '0.4.0/stopped', QUICK, first=2, binary=released_server(LAST)) as cluster:
         early, port = cluster.nodes[2], free_port()
         early.args += ['--cluster-seeds', '%s,127.0.0.1:%d' % (cluster.network.address(1), port)]
         early.awaits_data = False
-        with OldMember('0.3.0', 3, port):
+        with OldMember('0.4.0', 3, port):
             replace(early, t.options.server)
-            wait_until(lambda: b'does not serve while a member runs weft 0.3.0' in early.log(), 60, 'it says why')
-            wait_until(lambda: cluster.peer(1, 2)['version'] != '0.4.0', 60, 'node 1 has its member table')
+            wait_until(lambda: b'does not serve while a member runs weft 0.4.0' in early.log(), 60, 'it says why')
+            wait_until(lambda: cluster.peer(1, 2)['version'] != LAST, 60, 'node 1 has its member table')
             fails(early.conn().call('JSON.SET', 'doc', '$', 1), 'LOADING')
-            equal(cluster.info(1)['cluster_protocol_required'], '10')
+            equal(cluster.info(1)['cluster_protocol_required'], '11')
+            equal(greet('0.4.0', 3, cluster.links[1])[0], CHALLENGE)
         cluster.settle([1, 2])
-        equal(cluster.info(1)['cluster_protocol_required'], '11')
-        equal(greet('0.3.0', 3, cluster.links[1])[0], REFUSAL)
+        equal(cluster.info(1)['cluster_protocol_required'], LAST_PROTOCOL)
+        equal(greet('0.4.0', 3, cluster.links[1])[0], REFUSAL)
         for node in cluster.nodes:
             equal({insist(cluster.nodes[node], 'JSON.SET', 'doc%d:%d' % (node, i), '$', 1) for i in range(9)}, {b'OK'})
 

@@ -347,6 +347,21 @@ static void a_new_rule_starts_when_all_members_have_it_and_stays(void **state)
     assert_int_equal(rules_after(link, 3, 0), PROTOCOL_OLDEST + 2);
 }
 
+static void a_deferred_rule_is_usable_but_required_only_after_its_first_use(void **state)
+{
+    struct member_table table = {0};
+    uint8_t bytes[MEMBER_TABLE_BYTES_MAX];
+    table.entries[2] = (struct member_entry){.version = 1, .origin = 0x202, .protocol = PROTOCOL_OLDEST + 3};
+    const struct slice gossip = {(const char *)bytes, member_table_encode(&table, bytes)};
+    start_later_version(0);
+    const uint64_t link = greet(0x202, 1);
+    STEP(.kind = ON_GOSSIP, .link = link, .state = MEMBERSHIP_SERVING, .table = gossip, .defers_rules = true);
+    assert_int_equal(membership_status(m)->usable_rules, PROTOCOL_OLDEST + 2);
+    assert_int_equal(member_table_rules(&membership_status(m)->table), PROTOCOL_OLDEST);
+    STEP(.kind = ON_TICK);
+    assert_int_equal(member_table_rules(&membership_status(m)->table), PROTOCOL_OLDEST + 2);
+}
+
 static void a_new_rule_waits_for_a_seed_that_may_be_older(void **state)
 {
     start_later_version(1);
@@ -503,6 +518,7 @@ int main(void)
         TEST(a_new_entry_ends_the_back_off),
         TEST(a_node_that_leaves_does_not_claim_its_entry_again),
         TEST(a_new_rule_starts_when_all_members_have_it_and_stays),
+        TEST(a_deferred_rule_is_usable_but_required_only_after_its_first_use),
         TEST(a_new_rule_waits_for_a_seed_that_may_be_older),
         TEST(a_writer_that_is_no_seed_gets_time_to_dial),
         TEST(a_writer_that_is_a_seed_is_awaited_until_it_is_forgotten),

@@ -207,7 +207,6 @@ static void invalid_tables_change_nothing(void **state)
 static void sites_count_once_all_that_have_served_have_one(void **state)
 {
     struct member_table table = {0};
-    struct member_table old = {0};
     for (unsigned node = 1; node <= 2; node++)
         table.entries[node] = (struct member_entry){.version = MEMBER_VERSION_NOTES, .origin = node};
     assert_false(member_table_has_sites(&table));
@@ -219,11 +218,11 @@ static void sites_count_once_all_that_have_served_have_one(void **state)
         (struct member_entry){.version = MEMBER_VERSION_NOTES, .origin = 4, .flags = MEMBER_IS_WITNESS};
     assert_true(member_table_has_sites(&table));
 
-    /* A peer of 0.4.0 gets a format that it knows, and what it passes on erases no site. */
-    assert_int_equal(join_bytes(&old, member_table_encode_for(&table, PROTOCOL_0_4, bytes)),
-                     MEMBER_TABLE_CHANGED);
-    assert_int_equal(bytes[0], 3);
+    /* A table that 0.4.0 has stored has the same entries without their sites. It erases none. */
+    struct member_table old = table;
+    old.entries[1].site[0] = old.entries[2].site[0] = 0;
     assert_int_equal(join_bytes(&table, member_table_encode(&old, bytes)), MEMBER_TABLE_UNCHANGED);
+    assert_int_equal(bytes[0], 3);
     assert_int_equal(join_bytes(&old, member_table_encode(&table, bytes)), MEMBER_TABLE_CHANGED);
     assert_true(are_equal(&old, &table));
 }

@@ -186,22 +186,6 @@ static void a_scan_through_several_nodes_ends(void **state)
     for (size_t i = 0; i < ARRAY_LEN(nodes); i++) teardown(nodes[i]);
 }
 
-/* This cursor of 0.4.0 is near the end of partition 7, and its low bits look like a full counter. */
-static void a_scan_advances_beside_old_members(void **state)
-{
-    struct fixture *f = setup(14);
-    const struct command scan = {.route = COMMAND_ROUTE_SCAN};
-    const struct bitmap256 all = bitmap_all();
-    const uint64_t position = UINT64_C(3) << 44, old = position | 63 << 8 | 7;
-    uint64_t shown = 0;
-    f->ctx.command = &scan;
-    f->ctx.has_old_members = true;
-    assert_true(scan_once(f, old, (const char *[]){NULL}, NULL, &shown) > position);
-    f->ctx.visible = &all;
-    assert_int_equal(scan_once(f, old, (const char *[]){NULL}, NULL, &shown), 7);
-    teardown(f);
-}
-
 static void the_last_restart_is_bounded(void **state)
 {
     struct fixture *f = setup(10);
@@ -257,8 +241,7 @@ static void bad_arguments(void **state)
         {{"SCAN", "-1"}, "-ERR invalid cursor\r\n"},
         {{"SCAN", "18446744073709551616"}, "-ERR invalid cursor\r\n"},
         {{"SCAN", "18446744073709551615"}, "*2\r\n$1\r\n0\r\n*0\r\n"},
-        {{"SCAN", "35184372089087"},
-         "-ERR invalid cursor: it is from a node with home keys. Start again from 0\r\n"},
+        {{"SCAN", "35184372089087"}, "*2\r\n$1\r\n0\r\n*0\r\n"},
         {{"SCAN", " +0255"}, "*2\r\n$1\r\n0\r\n*0\r\n"},
         {{"SCAN", "x", "COUNT", "0"}, "-ERR invalid cursor\r\n"},
         {{"SCAN", "0", "COUNT", "0"}, "-ERR syntax error\r\n"},
@@ -310,7 +293,6 @@ int main(void)
         cmocka_unit_test(random_keys_are_even),
         cmocka_unit_test(a_scan_through_several_nodes_ends),
         cmocka_unit_test(the_last_restart_is_bounded),
-        cmocka_unit_test(a_scan_advances_beside_old_members),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

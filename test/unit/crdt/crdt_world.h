@@ -408,7 +408,6 @@ static void node_start(struct node *node)
     crdt_node_init(node->shared, origin_id(prng_next(&world.prng), node->id));
     atomic_store(&node->shared->shares_evictions, world.shares_evictions && node->is_cache);
     node->shared->sends_parts = true;
-    node->shared->marks_writes = true;
     if (world.large_cells) node->shared->large_cells = world.large_cells;
     for (uint64_t unused = draw(3); unused > 0; unused--) /* shifts the aliases of all others */
         origins_intern(&node->shared->origins, origin_id(prng_next(&world.prng), 63));

@@ -104,23 +104,24 @@ static void test_stories(void **state)
     }
 }
 
-/* As in a cluster that has a member of 0.4.0, or in its files. */
+#ifdef WEFT_MUTANTS
+/* Files of 0.4.0 and 0.5.0 have such writes. Only a mutant makes new ones. */
 static void test_writes_without_marks_merge_as_before(void **state)
 {
     static const char *const older[][3] = {{"SET $ [] NX;ARRAPPEND $ 1", "SET $ [] NX;ARRAPPEND $ 2", "[2]"},
                                            {"SET $ [1]", "SET $ [2];DEL $", "[1]"}};
     for (size_t i = 0; i < ARRAY_LEN(older); i++) {
         world_begin("no marks", i, MEMBERS, 0);
-        A->shared->marks_writes = false;
-        B->shared->marks_writes = false;
+        assert_true(mutant_choose("json_writes_lack_marks"));
         run_script(A, older[i][0]);
         run_script(B, older[i][1]);
-        world.nodes[2].shared->marks_writes = true;
+        mutant_choose("");
         settle(false);
         FOR_EACH_MEMBER(node) assert_string_equal(document_of(node), older[i][2]);
         world_end();
     }
 }
+#endif
 
 static void test_history_costs_nothing_at_rest(void **state)
 {
@@ -440,7 +441,8 @@ static void play_stories(uint64_t seed)
 static void test_each_mutant_is_caught(void **state)
 {
     static const char of_stories[] = "json_merge_sets_whole json_trim_sets_whole json_multiply_adds "
-                                     "json_never_renews json_sum_forgets_float json_stops_at_first_match";
+                                     "json_never_renews json_sum_forgets_float json_stops_at_first_match "
+                                     "json_writes_lack_marks";
     int tried = 0;
     assert_false(seeds_fail(NULL, play_stories, 0, 1));
     assert_false(seeds_fail(NULL, play_history, DOCUMENT_SEEDS + 1, 5));
@@ -460,13 +462,13 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         world_test(test_stories),
-        world_test(test_writes_without_marks_merge_as_before),
         world_test(test_increments_after_a_restore_replace_none),
         world_test(test_history_costs_nothing_at_rest),
         world_test(test_an_array_outlives_its_positions),
         world_test(test_histories_follow_the_rules),
         world_test(test_hidden_values_take_changes),
 #ifdef WEFT_MUTANTS
+        world_test(test_writes_without_marks_merge_as_before),
         world_test(test_each_mutant_is_caught),
 #endif
     };

@@ -29,10 +29,9 @@ static bool fits(struct peers_shard *own, struct partition *partition)
     return headroom_has_room(own->shard, needed - (spare > 0 ? spare : 0));
 }
 
-/* An older peer knows no ties. Either a shard that stops sees the count, or this one sees the stop. */
+/* Either a shard that stops sees the count, or this one sees the stop. */
 static bool begin(struct peers_shard *own)
 {
-    if (atomic_load(&own->cluster->protocol) < PROTOCOL_0_5) return false;
     atomic_fetch_add(&own->cluster->open_bulks, 1);
     own->is_bulk = !atomic_load(&shard_node(own->shard)->stop);
     if (!own->is_bulk) atomic_fetch_sub(&own->cluster->open_bulks, 1);
