@@ -474,7 +474,7 @@ DIFFERENCES = (
     "weft writes its own WAL and snapshot formats. It reads Redis's RDB and append-only files and can export RDB "
     "(docs/operate/persistence.md, docs/start/migration.md).",
     "Replicas receive the effects of commands, not the original commands. `redis.set_repl` does not filter them.",
-    "On an active-active cluster concurrent writes are merged, and a few commands are refused "
+    "In a cluster, concurrent writes to keys without a home are merged, and a few commands are refused "
     "(docs/develop/consistency.md).",
     "While a long script runs, commands without keys, such as PING, are answered, and MULTI queues commands. With "
     "`busy-reply-to-all yes` they fail with `BUSY`.",
@@ -483,7 +483,8 @@ DIFFERENCES = (
     "OBJECT ENCODING can differ where Redis's answer depends on a value's history.",
     "A sorted set score of `-0` is sometimes returned as `0`.",
     "On arm64, the last digits of INCRBYFLOAT can differ from those of Redis on x86-64.",
-    "ACL rules for other modules are refused, and ACL CAT omits commands that weft does not have.",
+    "ACL rules for Redis's [bundled modules](redis-exchange.md#module-configuration) are kept, and those for others "
+    "refused. ACL CAT omits commands that weft does not have.",
     "Some INFO fields are constant (docs/reference/info.md), and some directives have no effect "
     "([configuration](configuration.md)).")
 

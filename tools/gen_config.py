@@ -316,7 +316,10 @@ def page(rows):
            pages.paragraph('''
                The *change* column says whether `CONFIG SET` can change a directive: yes, no, or guarded (only if
                `enable-protected-configs` allows it). Sizes accept the units `k`, `m`, `g` (powers of 1000) and `kb`,
-               `mb`, `gb` (powers of 1024).''')]
+               `mb`, `gb` (powers of 1024).'''), '',
+           pages.paragraph('''
+               The defaults are those without a `topology`, which [changes some](../start/topology.md#defaults), such as
+               `appendonly` and `cluster-grace-ms`.''')]
     group = None
     for row in rows:
         if row['group'] != group:
