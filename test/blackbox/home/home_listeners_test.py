@@ -7,7 +7,7 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import QUICK, Cluster, number  # noqa: E402
 from harness import Suite, equal, true  # noqa: E402
-from homes import homed, insist, others, wait_home, wait_said  # noqa: E402
+from homes import homed, insist, wait_home, wait_said  # noqa: E402
 from listeners import CLOSED, cut_off, hear_until, roles, subscribe  # noqa: E402
 from queries import FLUSH, Tracker  # noqa: E402
 from server import free_port  # noqa: E402
