@@ -57,8 +57,7 @@ def unpack_released_chart(into):
 def objections(objects):
     """What the schemas of Kubernetes and the Prometheus Operator have against these, in one list (schemas.js)."""
     npm.install(HERE, OUT)
-    out = subprocess.check_output(['node', os.path.join(HERE, 'schemas.js')], input=json.dumps(objects).encode(),
-                                  env=dict(os.environ, NODE_PATH=os.path.join(OUT, 'node_modules')))
+    out = subprocess.check_output(['node', os.path.join(OUT, 'schemas.js')], input=json.dumps(objects).encode())
     return sum(json.loads(out), [])
 
 

@@ -19,12 +19,12 @@ function watched(value, path, unread) {
   });
 }
 
-function objections(object) {
+async function objections(object) {
   const library = object.apiVersion.startsWith('monitoring.') ? '@kubernetes-models/prometheus-operator'
                                                               : 'kubernetes-models';
   const unread = new Set();
   try {
-    const model = require(`${library}/${object.apiVersion}/${object.kind}`)[object.kind];
+    const model = (await import(`${library}/${object.apiVersion}/${object.kind}`))[object.kind];
     model.prototype.validate.call(watched(object, '', unread));
   } catch (error) {
     return [error.message];
@@ -32,4 +32,5 @@ function objections(object) {
   return [...unread].map(path => `${path} is unknown`);
 }
 
-console.log(JSON.stringify(JSON.parse(require('fs').readFileSync(0, 'utf8')).map(objections)));
+const objects = JSON.parse(require('fs').readFileSync(0, 'utf8'));
+Promise.all(objects.map(objections)).then((all) => console.log(JSON.stringify(all)));
