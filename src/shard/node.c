@@ -18,6 +18,7 @@ struct node *node_create(const struct node_host *host, const struct service *con
     node->host = *host;
     node->services = services;
     node->memory = memory;
+    io_mutex_init(&node->downgrade.lock);
     struct prng prng;
     prng_seed(&prng, seed);
     node->hash_seed = prng_next(&prng);

@@ -16,6 +16,7 @@
 #include "base/inbox.h"
 #include "base/ring.h"
 #include "config/config.h"
+#include "io/mutex.h"
 #include "io/tls/tls_slot.h"
 #include "record/load_record.h"
 #include "script/cache.h"
@@ -240,6 +241,15 @@ struct node_load {
     _Atomic uint32_t acknowledged[SHARDS_MAX];
 };
 
+enum node_file { NODE_FILE_CONFIG, NODE_FILE_USERS, NODE_FILE_SETTINGS, NODE_FILES };
+#define NODE_OBSTACLE_MAX 256
+
+/* Why the last release could not read each of these files, or "" (cluster/settings/versions.h). */
+struct node_downgrade {
+    struct io_mutex lock;
+    char obstacles[NODE_FILES][NODE_OBSTACLE_MAX];
+};
+
 struct node {
     struct node_host host;
     const struct service *const *services; /* service.h; ends with NULL */
@@ -294,6 +304,7 @@ struct node {
     _Atomic bool has_flagged_scripts; /* false: no cached script begins with "#!lua" */
     struct node_functions functions;
     struct node_search search;
+    struct node_downgrade downgrade;
     struct script_sources shared_scripts; /* those of SCRIPT LOAD, on a cluster member */
     _Atomic uint32_t script;              /* enum node_script; 0: none stands still */
     _Atomic uint64_t slowlog_next_ids[4], acl_log_next_id, refusals;
