@@ -3,14 +3,14 @@
 #   docker build -t weft .      compiles in the first stage; needs nothing but Docker 23 or later
 #   make image                  compiles on this machine, and uses only the last stage; needs no registry
 
-FROM --platform=$BUILDPLATFORM docker.io/library/debian:13 AS compiler
+# Debian with GCC in /usr/local. It has no cross compiler, so another architecture is built under emulation.
+FROM docker.io/library/gcc:16 AS compiler
 WORKDIR /weft
 COPY tools/deps.sh tools/
 RUN tools/deps.sh build
 COPY . .
-ARG TARGETARCH
 ARG REVISION
-RUN tools/image.sh --root $TARGETARCH && mv build/image/*/root build/root
+RUN tools/image.sh --root && mv build/image/*/root build/root
 
 FROM scratch
 COPY --from=compiler /weft/build/root/ /

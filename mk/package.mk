@@ -37,9 +37,9 @@ deb-test: deb
 
 #: image               build the container image IMAGE=weft with Podman or Docker; takes IMAGE_ARCH='amd64 arm64'
 image: deps ; +@tools/image.sh $(IMAGE_ARCH)
-#: image-test          build the image for both architectures, and test it under resource limits
+#: image-test          build the image, also the other architecture's if its GCC 16 is available, and test it
 image-test: deps-test build/weft-server
-	+tools/image.sh amd64 arm64
+	+tools/image.sh amd64 arm64 || test $$? = 3
 	$(PY) test/image_test.py
 
 #: newcomer            time the quick starts on an empty Debian; takes ARGS='run source migration tuning image deb kind'; needs root

@@ -3,9 +3,11 @@
 It is made once by mmdebstrap, from this machine's mirror, and kept as build/debian-root.tar (WEFT_DEBIAN_ROOT names
 another place). Another release than this machine's has no systemd, and its name is part of the file's.
 """
+import glob
 import os
 import platform
 import re
+import shlex
 import subprocess
 import sys
 
@@ -44,6 +46,27 @@ def unpack(root, release=None):
         os.rename(path + '.new', path)
     os.mkdir(root)
     run('tar', '-C', root, '-xf', path)
+
+
+def lend_compiler(root):
+    """Copies this machine's GCC to the same path in `root`, where `cc` and `gcc` run it with the root's libraries."""
+    target = run('cc', '-dumpmachine')
+    installed = re.search(r'^install: (.*)', run('cc', '-print-search-dirs', env=dict(os.environ, LC_ALL='C')), re.M)
+    prefix = os.path.realpath(installed[1] + '../../../..')    # from lib/gcc/TARGET/VERSION/
+    driver = '%s/bin/%s-gcc' % (prefix, target)
+    true(prefix != '/usr' and os.path.exists(driver),
+         'A fresh root needs a GCC that is installed outside /usr: docs/start/install.md#gcc-16')
+    parts = 'bin/%s-*' % target, target, 'lib/gcc', 'libexec/gcc', 'lib/*.so*', 'lib64/*.so*'
+    run('env', '--chdir=/', 'cp', '--archive', '--parents', '--target-directory', os.path.abspath(root),
+        *(path for part in parts for path in glob.glob(os.path.join(prefix, part))))
+    for name in 'cc', 'gcc':
+        with open('%s/usr/local/bin/%s' % (root, name), 'w') as f:
+            f.write('#!/bin/sh\nexec %s --sysroot=/ "$@"\n' % shlex.quote(driver))
+        os.chmod(f.name, 0o755)
+    # For the sanitizers' libraries. The file's name puts them after Debian's.
+    with open(root + '/etc/ld.so.conf.d/zz-gcc.conf', 'w') as f:
+        f.write('{0}/lib\n{0}/lib64\n'.format(prefix))
+    run('chroot', root, '/sbin/ldconfig')
 
 
 def boot(root, name):

@@ -2,8 +2,9 @@
 """The images that `make image` has built, run by Podman or Docker with limits: `make image-test`.
 
 Containers share this machine's network and listen on loopback. The other architecture runs under qemu-user, which is
-mounted into its container."""
+mounted into its container. Its tests are skipped if conda-forge's GCC 16 for it is not available."""
 import contextlib
+import functools
 import io
 import json
 import os
@@ -26,6 +27,7 @@ TOOLS = os.path.join(servers.ROOT, 'tools')
 VERSION = servers.version(servers.WEFT).split()[1][len('v='):]
 IMAGE = '%s:%s' % (os.environ.get('IMAGE', 'weft'), VERSION)
 OTHER, OTHER_MACHINE = ('arm64', 'aarch64') if os.uname().machine == 'x86_64' else ('amd64', 'x86_64')
+ET_DYN = 3  # in an ELF header's e_type
 LOCKED = '--read-only --cap-drop ALL --security-opt no-new-privileges --cpus 1 --memory 256m --memory-swap 256m'.split()
 
 
@@ -107,32 +109,53 @@ def info(c):
     return dict(line.split(':', 1) for line in c('INFO', 'everything').decode().split('\r\n') if ':' in line)
 
 
+@functools.cache
+def has_cross_compiler():
+    return subprocess.run([os.path.join(TOOLS, 'peers.sh'), 'gcc-' + OTHER], capture_output=True).returncode == 0
+
+
+def other_image():
+    if not has_cross_compiler():
+        raise Skip('GCC 16 for %s is not available' % OTHER)
+    return '%s-%s' % (IMAGE, OTHER)
+
+
+def check_contents(image):
+    config = inspect(image)['Config']
+    equal((config['User'], list(config['Volumes'])), ('999:999', ['/data']))
+    equal(config['Labels']['org.opencontainers.image.version'], VERSION, 'the Dockerfile\'s version')
+    name = engine('create', image).stdout.decode().strip()
+    archive = tarfile.open(fileobj=io.BytesIO(engine('export', name).stdout))
+    engine('rm', '--volumes', name)
+    files = {f.name: f for f in archive if f.isfile() and f.size}
+    equal({n for n, f in files.items() if f.mode & 0o111 and '.so' not in n},
+          {'usr/bin/weft-server', 'usr/bin/weft-admin'})
+    for name in 'usr/bin/weft-server', 'usr/bin/weft-admin':
+        equal(archive.extractfile(name).read(17)[16], ET_DYN, name + ' is position-independent')
+    equal([n for n, f in files.items() if f.mode & 0o6022 or f.uid], [], 'what its user could change or gain')
+    packages = {os.path.basename(n) for n in files if n.startswith('var/lib/dpkg/status.d/')}
+    true({'libc6', 'libssl3', 'liblua5.1-0-dev'} <= {p.removesuffix('t64') for p in packages}, packages)
+    is_debian_12 = archive.extractfile('etc/debian_version').read().startswith(b'12.')
+    equal(any(p.startswith('libllhttp') for p in packages), not is_debian_12, 'llhttp')
+    equal({n.split('/')[3] for n in files if n.endswith('/copyright')}, packages)
+    equal(config['Labels']['org.opencontainers.image.licenses'], 'MIT')
+    for path in 'LICENSE', 'README.md', 'docs/reference/configuration.md':
+        true('usr/share/doc/weft/' + path in files, path)
+    trusted = ssl.create_default_context(
+        cadata=archive.extractfile('etc/ssl/certs/ca-certificates.crt').read().decode()).get_ca_certs()
+    true(any('Amazon Root CA 1' in str(ca['subject']) for ca in trusted), 'S3\'s authority')
+    print('    %s: %.1f MB' % (image, inspect(image)['Size'] / 1e6))
+
+
 @suite.test
 def what_is_inside(t):
-    for image in (IMAGE, '%s-%s' % (IMAGE, OTHER)):
-        config = inspect(image)['Config']
-        equal((config['User'], list(config['Volumes'])), ('999:999', ['/data']))
-        equal(config['Labels']['org.opencontainers.image.version'], VERSION, 'the Dockerfile\'s version')
-        name = engine('create', image).stdout.decode().strip()
-        archive = tarfile.open(fileobj=io.BytesIO(engine('export', name).stdout))
-        engine('rm', '--volumes', name)
-        files = {f.name: f for f in archive if f.isfile() and f.size}
-        equal({n for n, f in files.items() if f.mode & 0o111 and '.so' not in n},
-              {'usr/bin/weft-server', 'usr/bin/weft-admin'})
-        equal([n for n, f in files.items() if f.mode & 0o6022 or f.uid], [], 'what its user could change or gain')
-        packages = {os.path.basename(n) for n in files if n.startswith('var/lib/dpkg/status.d/')}
-        true({'libc6', 'libssl3', 'liblua5.1-0-dev'} <= {p.removesuffix('t64') for p in packages}, packages)
-        is_debian_12 = archive.extractfile('etc/debian_version').read().startswith(b'12.')
-        equal(any(p.startswith('libllhttp') for p in packages), not is_debian_12, 'llhttp')
-        equal({n.split('/')[3] for n in files if n.endswith('/copyright')}, packages)
-        equal(config['Labels']['org.opencontainers.image.licenses'], 'MIT')
-        for path in 'LICENSE', 'README.md', 'docs/reference/configuration.md':
-            true('usr/share/doc/weft/' + path in files, path)
-        trusted = ssl.create_default_context(
-            cadata=archive.extractfile('etc/ssl/certs/ca-certificates.crt').read().decode()).get_ca_certs()
-        true(any('Amazon Root CA 1' in str(ca['subject']) for ca in trusted), 'S3\'s authority')
-        print('    %s: %.1f MB' % (image, inspect(image)['Size'] / 1e6))
-    equal(inspect(image)['Architecture'], OTHER)
+    check_contents(IMAGE)
+
+
+@suite.test
+def what_is_inside_for_the_other_architecture(t):
+    check_contents(other_image())
+    equal(inspect(other_image())['Architecture'], OTHER)
 
 
 @suite.test
@@ -210,13 +233,14 @@ def member(number, ports, *options, **more):
 
 @suite.test
 def both_architectures_form_a_cluster(t):
+    image = other_image()
     qemu = subprocess.check_output([os.path.join(TOOLS, 'peers.sh'), 'qemu-user'], text=True).strip()
     ports = [servers.free_port(), servers.free_port()]
     with member(1, ports) as first:
         wait_until(lambda: first.health() == (1, 'The node is joining its cluster.\n'), 30, 'it waits for the other')
         equal(first.health('live'), (0, 'OK\n'))
         with member(2, ports, '--volume', '%s/qemu-%s:/qemu:ro' % (qemu, OTHER_MACHINE), '--no-healthcheck',
-                    image='%s-%s' % (IMAGE, OTHER), program=['/qemu', '/usr/bin/weft-server']) as second:
+                    image=image, program=['/qemu', '/usr/bin/weft-server']) as second:
             both = first.conn(), second.conn()
             true(OTHER_MACHINE in info(both[1])['os'], info(both[1])['os'])
             script = 'for i = 1, 1000 do redis.call("INCR", "n") redis.call("SADD", "s", i .. ARGV[1]) end'
@@ -250,6 +274,7 @@ def a_bucket_is_found_by_dns_and_its_certificate_is_checked(t):
         tls.load_cert_chain(folder + '/server.crt', folder + '/server.key')
         bucket.settimeout(30)
         with Container('--dns', '127.0.0.77', AWS_ACCESS_KEY_ID='a', AWS_SECRET_ACCESS_KEY='b',
+                       AWS_EC2_METADATA_DISABLED='true',
                        WEFT_ARCHIVE_URL='s3://b/p?endpoint=https://s3.test:%d' % bucket.getsockname()[1]) as s:
             with contextlib.suppress(OSError):
                 tls.wrap_socket(bucket.accept()[0], server_side=True)

@@ -164,5 +164,23 @@ class Install(unittest.TestCase):
         self.assertEqual(phony - inner, told)
 
 
+class Linking(unittest.TestCase):
+    def refusal(self, *flags):
+        with tempfile.TemporaryDirectory(prefix='weft-linking-') as directory:
+            program = os.path.join(directory, 'program')
+            subprocess.run(['cc', '-x', 'c', '-', '-o', program, *flags], input=b'int main(void) {}', check=True)
+            got = subprocess.run([ROOT + '/tools/check_linking.sh', '/bin/sh', program], capture_output=True, text=True)
+        self.assertEqual((got.returncode, got.stderr.count('\n')), (1, 1), got.stderr)
+        self.assertTrue(got.stderr.startswith(program), got.stderr)
+        return got.stderr
+
+    def test_a_search_path_is_not_packaged(self):
+        for tags in '--enable-new-dtags', '--disable-new-dtags':    # RUNPATH and RPATH
+            self.assertIn('/compiler/lib', self.refusal('-Wl,-rpath,/compiler/lib,' + tags))
+
+    def test_a_library_of_the_compiler_is_not_packaged(self):
+        self.assertIn('libgcc_s.so.1', self.refusal('-Wl,--no-as-needed', '-lgcc_s'))
+
+
 if __name__ == '__main__':
     unittest.main()

@@ -3,9 +3,9 @@
 
     test/newcomer.py [run|migration|tuning|source|image|deb|kind ...]
 
-Each path gets a fresh root with a clone of the last commit, and of this machine only what reaches Debian's
-packages. `migration` and `tuning` go on where `run` has ended. Installing is the time in apt-get, building the rest of
-`make`. Starting has a network of its own, so the ports of the docs are free. Needs root.
+Each path gets a fresh root with a clone of the last commit, and of this machine only its compiler and what reaches
+Debian's packages. `migration` and `tuning` go on where `run` has ended. Installing is the time in apt-get, building the
+rest of `make`. Starting has a network of its own, so the ports of the docs are free. Needs root.
 
 `kind` runs only when it is named. It uses this machine, which must have Docker, kind, kubectl, Helm, redis-tools,
 access to Docker Hub, and ports 6379 and 8379 free.
@@ -20,7 +20,7 @@ import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), 'docs'))
 import manual  # noqa: E402
-from fresh_debian import ENGINE, ROOT, apt_settings, boot, run, true, unpack  # noqa: E402
+from fresh_debian import ENGINE, ROOT, apt_settings, boot, lend_compiler, run, true, unpack  # noqa: E402
 
 # The commands are taken from the manual on import, so `make test` notices when a page no longer has them.
 GET_MAKE = manual.replace(manual.inline('README.md', 'apt-get update'), 'install', 'install -y')
@@ -77,6 +77,7 @@ class Machine:
 
     def create(self, release=None):
         unpack(self.root, release)
+        lend_compiler(self.root)
         run('git', 'clone', '--quiet', '--depth', '1', 'file://' + ROOT, self.root + '/root/weft')
         for path in '/etc/resolv.conf', '/etc/hosts':
             shutil.copy(path, self.root + path)

@@ -2,8 +2,8 @@
 """Builds and runs the last commit in fresh roots of Debian 12, 13 and testing. `make portable`. Needs root.
 
 In each root, the README's `make run` installs its packages, builds without a warning, and answers the README's session.
-It must serve on io_uring, unless the kernel refuses that. Testing has the newest compilers, so it also builds with
-gcc 15 and clang, and these link Lua's shared library, as on systems that have no static one.
+It must serve on io_uring, unless the kernel refuses that. The compiler is this machine's. Testing also builds with its
+own GCC 16 and clang 22, and these link Lua's shared library, as on systems that have no static one.
 """
 import argparse
 import contextlib
@@ -21,7 +21,7 @@ from fresh_debian import ROOT, run, true
 from newcomer import ENTER, Machine, first_session
 
 RELEASES = {'12': 'bookworm', '13': 'trixie', 'testing': 'testing'}
-OTHER_COMPILERS = 'gcc-15', 'clang'
+OTHER_COMPILERS = 'gcc-16', 'clang-22'
 AUTHORITIES = '/usr/local/share/ca-certificates'
 SYS_IO_URING_SETUP = 425
 SERVE = r'''%s --io %s --http-port 8379 --save '' >/server.log 2>&1 &

@@ -19,7 +19,8 @@ from runner import suites  # noqa: E402
 STABLE = {'bookworm', 'bookworm-security', 'trixie', 'trixie-security'}
 PEERS = ROOT / 'tools/peers.sh'
 # Arguments of peers.sh that only benchmarks, `make tcl-valkey`, `make kubernetes` and `make image` use.
-PEERS_OUTSIDE_CI = {'check', 'redis', 'valkey', 'valkey9-debian', 'kubernetes', 'containerd', 'sysroot-ARCH'}
+PEERS_OUTSIDE_CI = {'check', 'redis', 'valkey', 'valkey9-debian', 'kubernetes', 'containerd', 'sysroot-ARCH',
+                    'gcc-ARCH'}
 PROGRAMS_OUTSIDE_CI = {'test/portable.py', 'test/tcl/valkey.py', 'test/client_suites/run.py',
                        'test/kubernetes/api_test.py', 'test/kubernetes/real_test.py'}
 

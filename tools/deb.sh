@@ -14,6 +14,7 @@ time=$(git log -1 --format=%ct 2>/dev/null || stat -c %Y build/optimized/weft-se
 version=$(/usr/bin/python3 tools/version.py)
 version=${DEB_VERSION:-$version+$(date -u -d "@$time" +%Y%m%d.%H%M%S)}
 
+tools/check_linking.sh build/optimized/weft-server build/release/weft-admin build/release/weft-bench
 rm -rf "$out/deb" "$out"/weft_*.deb
 mkdir -p "$out/deb/weft"
 cp -R deploy/debian "$out/deb/weft"
@@ -24,7 +25,8 @@ weft ($version) unstable; urgency=medium
 
  -- $(sed -n 's/^Maintainer: //p' deploy/debian/control)  $(date -u -R -d "@$time")
 END
-(cd "$out/deb/weft" && MAKEFLAGS='' dpkg-buildpackage --build=binary --no-sign --no-pre-clean) >"$out/deb/log" 2>&1 ||
-    { cat "$out/deb/log" >&2; exit 1; }
+# Nothing is compiled, so Debian's own compiler (build-essential) is not needed.
+(cd "$out/deb/weft" && MAKEFLAGS='' dpkg-buildpackage --build=binary --no-sign --no-pre-clean \
+    --ignore-builtin-builddeps) >"$out/deb/log" 2>&1 || { cat "$out/deb/log" >&2; exit 1; }
 cp "$out"/deb/weft_*.deb "$out"
 ls "$out"/weft_*.deb

@@ -42,19 +42,16 @@ test-all) want=$all ;;
 s3) want=$s3 ;;
 dev) want=$dev ;;
 lint) want="$build libcmocka-dev libfuse3-dev $lint" ;;
-deb) want="$build debhelper build-essential" ;;
+deb) want="$build debhelper" ;;
 newcomer) want="mmdebstrap git iproute2" ;;
 portable) want="mmdebstrap git iproute2 slirp4netns" ;;
 deb-test) want="lintian mmdebstrap" ;;
 scan) want=$scan ;;
 podman) want="podman runc uidmap slirp4netns fuse-overlayfs iptables" ;;
-cross-amd64) want="gcc-x86-64-linux-gnu libc6-dev-amd64-cross" ;;
-cross-arm64) want="gcc-aarch64-linux-gnu libc6-dev-arm64-cross" ;;
 list-libraries) with_http "$libraries"; exit ;;
 tuning) want="$build python3-optuna" ;;
 *)
     echo "usage: deps.sh build|run|test|test-all|s3|dev|lint|deb|deb-test|newcomer|portable|scan|tuning|podman" >&2
-    echo "       deps.sh cross-amd64|cross-arm64" >&2
     exit 2
     ;;
 esac

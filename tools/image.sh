@@ -5,8 +5,9 @@
 #   tools/image.sh --root [ARCH]         only the files of the image, in build/image/ARCH/root (for the Dockerfile)
 #
 # IMAGE_SERVER names a server that is already built for this machine, to be used instead of compiling one.
-# For another architecture than this machine's the server is cross-compiled, against libraries that tools/peers.sh
-# unpacks under build/image. Test: test/image_test.py.
+# For another architecture than this machine's the server is cross-compiled, with the GCC 16 and the libraries that
+# tools/peers.sh provides. If that compiler is not available, the other images are built, and the exit status is 3.
+# Test: test/image_test.py.
 set -eu
 cd "$(dirname "$0")/.."
 umask 022
@@ -14,6 +15,17 @@ name=${IMAGE:-weft}
 version=$(/usr/bin/python3 tools/version.py)
 
 die() { echo "image.sh: $*" >&2; exit 1; }
+
+# Sets $cross, the prefix of the compiler's and binutils' names. It is empty for this machine's architecture.
+find_compiler() {
+    cross=
+    [ "$arch" != "$native" ] || return 0
+    mkdir -p build/image
+    log=build/image/gcc-$arch.log
+    cross=$(tools/peers.sh "gcc-$arch" 2>"$log") && return
+    echo "image.sh: no image for $arch: $(sed -n '$s/^peers.sh: //p' "$log") (see $log)" >&2
+    return 1
+}
 
 # Sets $program, $admin, and $system: the root that has their libraries, and dpkg's records of them.
 compile() {
@@ -25,14 +37,14 @@ compile() {
         system='' program=build/optimized/weft-server admin=build/release/weft-admin
         make $jobs optimized "$admin"
     else
-        tools/deps.sh "cross-$arch"
         system=$(WEFT_PEERS=$PWD/build/image tools/peers.sh "sysroot-$arch") program=build/$arch/weft-server
         admin=build/$arch/weft-admin
         modules=$system/usr/lib/$triplet/pkgconfig:$system/usr/share/pkgconfig
         PKG_CONFIG_SYSROOT_DIR=$system PKG_CONFIG_LIBDIR=$modules \
-            make $jobs "$program" "$admin" OUT="build/$arch" MACHINE="$machine" CC="$triplet-gcc" WERROR= \
-            EXTRA_CFLAGS="--sysroot=$system"
+            make $jobs "$program" "$admin" OUT="build/$arch" MACHINE="$machine" CC="${cross}gcc" WERROR= \
+            EXTRA_CFLAGS="--sysroot=$system -B$system/usr/lib/$triplet -idirafter $system/usr/include/$triplet"
     fi
+    tools/check_linking.sh "$program" "$admin"
 }
 
 # credit <system> <package>: its licence, and its version where scanners of images look for it.
@@ -64,8 +76,8 @@ make_root() {
     rm -rf "$root"
     mkdir -p "$root/usr/bin" "$root/etc/ssl/certs" "$root/var/lib/dpkg/status.d"
     mkdir -m 1777 "$root/data" # for whichever user the container is given
-    "$triplet-strip" --strip-debug -o "$root/usr/bin/weft-server" "$program"
-    "$triplet-strip" --strip-debug -o "$root/usr/bin/weft-admin" "$admin"
+    "${cross}strip" --strip-debug -o "$root/usr/bin/weft-server" "$program"
+    "${cross}strip" --strip-debug -o "$root/usr/bin/weft-admin" "$admin"
     chmod 755 "$root/usr/bin/weft-server" "$root/usr/bin/weft-admin"
     add_libraries "$program"
     add_libraries "$admin"
@@ -101,7 +113,7 @@ make_image() {
 }
 
 native=$(dpkg --print-architecture) || die "this needs Debian. Elsewhere: docker build -t weft ."
-only_root=
+only_root='' status=0
 [ "${1-}" != --root ] || { only_root=1 && shift; }
 for arch in ${*:-$native}; do
     case $arch in
@@ -110,6 +122,7 @@ for arch in ${*:-$native}; do
     *) die "unknown architecture '$arch' (amd64 and arm64 are known)" ;;
     esac
     triplet=$machine-linux-gnu root=build/image/$arch/root
+    find_compiler || { status=3 && continue; }
     compile
     make_root
     if readelf -d "$program" | grep -q libhttp_parser; then
@@ -118,3 +131,4 @@ for arch in ${*:-$native}; do
     fi
     [ -n "$only_root" ] || make_image
 done
+exit $status

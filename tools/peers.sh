@@ -17,6 +17,7 @@
 #   tools/peers.sh pytest                    prints the path of a Python from there, for the tests of redis-py
 #   tools/peers.sh sysroot-arm64|-amd64      prints a root with the libraries that weft is built against, for that
 #                                            architecture and this machine's release of Debian
+#   tools/peers.sh gcc-arm64|-amd64          prints the prefix of conda-forge's GCC 16 and binutils for it
 #   tools/peers.sh                           the three servers, one "name path" line each (those to be had)
 #   tools/peers.sh check                     starts each of them and asks for a PING
 #
@@ -254,7 +255,12 @@ provide_sysroot() {
         [ ! -e "$cache/sysroot-$arch/done" ] || exit 0
         release=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
         prepare "sysroot-$arch" "$release" "$release-security" || exit 1
-        download "$top" $("$(dirname "$0")/deps.sh" list-libraries) && : >"$top/done"
+        download "$top" linux-libc-dev $("$(dirname "$0")/deps.sh" list-libraries) || exit 1
+        # Absolute links, such as Debian 12's libm.so, would lead out of the root.
+        find "$top/root" -lname '/*' | while read -r link; do ln -sfnr "$top/root$(readlink "$link")" "$link"; done
+        [ -e "$top/root/lib" ] || ln -s usr/lib "$top/root/lib"
+        [ -e "$top/root/lib64" ] || ln -s usr/lib64 "$top/root/lib64"
+        : >"$top/done"
     ) 9>"$cache/sysroot-$arch.lock" || return 1
     echo "$cache/sysroot-$arch/root"
 }
@@ -308,6 +314,13 @@ provide_kubernetes() {
         "kubernetes-client=$version" etcd coredns && echo "$top/bin"
 }
 
+# provide_gcc <conda's platform> <machine>. No stable release of Debian has GCC 16.
+provide_gcc() {
+    from_conda "gcc-16-$2" "GCC 16 for $2" "gcc_impl_$1=16"
+    rm -f "$top"/lib/gcc/*/*/specs # they add only an RPATH into $top
+    echo "$top/bin/$2-conda-linux-gnu-"
+}
+
 # Debian has no Helm.
 provide_helm() {
     from_conda helm-4.2.0 "Helm 4" kubernetes-helm==4.2.0 && echo "$top/bin/helm"
@@ -356,7 +369,7 @@ check() {
 
 if [ $# -gt 1 ]; then
     die "usage: tools/peers.sh [redis|redis7|redis8|redis88|valkey|valkey8|valkey9|check|sysroot-ARCH|qemu-user|" \
-        "valkey9-debian|containerd|kubernetes|helm|pytest|one of: $PROGRAMS]"
+        "gcc-ARCH|valkey9-debian|containerd|kubernetes|helm|pytest|one of: $PROGRAMS]"
 elif [ "${1-}" = check ]; then
     failed=0
     for name in redis7 redis8 valkey9; do
@@ -365,6 +378,10 @@ elif [ "${1-}" = check ]; then
     exit $failed
 elif [ "${1-}" = sysroot-amd64 ] || [ "${1-}" = sysroot-arm64 ]; then
     provide_sysroot "${1#sysroot-}"
+elif [ "${1-}" = gcc-amd64 ]; then
+    provide_gcc linux-64 x86_64
+elif [ "${1-}" = gcc-arm64 ]; then
+    provide_gcc linux-aarch64 aarch64
 elif [ "${1-}" = redis ]; then
     provide_newest redis redis8
 elif [ "${1-}" = valkey ]; then
