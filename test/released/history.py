@@ -2,6 +2,7 @@
 change it in every way that has a WAL record of its own. Only record.py uses them."""
 import json
 import shlex
+import struct
 
 FAR_MS = 7258118400000  # the year 2200
 
@@ -204,6 +205,82 @@ MODULES_APART = {node: script(f'''
 ''') for node in (1, 2)}
 FILTER_PROBES = numbered('item', 40)
 
+# What release 0.4.0 lacks: writes that create a document or a member, which a cluster marks, and search indexes.
+CHANGE_MARKED = script('''
+    JSON.SET json:created $ '{"a":{"b":1}}' NX
+    JSON.SET json:created $.c [] NX
+    JSON.MERGE json:created $.a '{"d":{"e":2}}'
+    JSON.SET json:replaced $ [1]
+    JSON.SET json:replaced $ [2]
+''')
+
+# Concurrent creations, which show as one value.
+MARKED_APART = {node: script(f'''
+    JSON.SET json:united $ '{{"from{node}":{node}}}' NX
+    JSON.SET json:created $.united '{{"from{node}":{node}}}' NX
+''') for node in (1, 2)}
+
+
+def vector(*numbers):
+    return struct.pack(f'<{len(numbers)}f', *numbers)
+
+
+def item(number, name, kind, price, place, *numbers):
+    return ['HSET', f'item:{number}', 'name', name, 'kind', kind, 'price', price, 'place', place, 'v', vector(*numbers),
+            'stock', 10 - number]
+
+
+CREATE_SEARCH = [
+    item(1, 'Green tea', 'drink;Leaf', 4, '13.4,52.5', 1, 0),
+    item(2, 'The tea kettles', 'tool', 30, '2.35,48.86', 10, 1),
+    item(3, 'Green cup', 'tool;leaf', 8, '13.5,52.5', 0, 1),
+    item(4, 'Green deleted tea', 'drink', 1, '13.4,52.5', 1, 0),
+] + script('''
+    JSON.SET doc:1 $ '{"title":"Katzen","tags":["a","b"],"rank":2,"v":[1,0]}'
+    JSON.SET doc:2 $ '{"title":"Hunde","tags":["b"],"rank":1,"v":[0,1]}'
+    FT.CREATE items PREFIX 1 item: STOPWORDS 1 cup SCHEMA name TEXT WEIGHT 2 kind TAG SEPARATOR ; CASESENSITIVE \
+        price NUMERIC SORTABLE place GEO v VECTOR FLAT 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC COSINE
+    FT.CREATE docs ON JSON PREFIX 2 doc: other: LANGUAGE german SCHEMA $.title AS title TEXT $.tags[*] AS tags TAG \
+        $.rank AS rank NUMERIC $.v AS v VECTOR HNSW 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2
+    FT.CREATE dropped-early PREFIX 1 item: SCHEMA price NUMERIC
+    FT.CREATE dropped-late PREFIX 1 item: SCHEMA price NUMERIC
+    FT.DROPINDEX dropped-early
+    FT.ALIASADD kept-alias items
+    FT.ALIASADD moved-alias items
+    FT.ALIASADD deleted-alias items
+    FT.ALIASADD dropped-alias dropped-late
+''')
+
+CHANGE_SEARCH = [item(5, 'Black tea', 'drink', 5, '0,51.5', 1, 1)] + script('''
+    DEL item:4
+    JSON.SET doc:2 $.rank 3
+    FT.ALTER items SCHEMA ADD stock NUMERIC
+    FT.CREATE added PREFIX 1 item: SCHEMA kind TAG
+    FT.DROPINDEX dropped-late
+    FT.ALIASUPDATE moved-alias docs
+    FT.ALIASDEL deleted-alias
+''')
+
+# Each depends on another part of a definition. The *.jsonl files have their replies, so do not change this list.
+QUERIES = [['FT.SEARCH', index, query, 'NOCONTENT', 'PARAMS', 2, 'q', vector(1, 0.25), 'DIALECT', 2]
+           for index, query in script('''
+    items kettle
+    items the
+    items @kind:{Leaf}
+    items '@price:[5 30]'
+    items '@place:[13.4 52.5 20 km]'
+    items '*=>[KNN 2 @v $q]'
+    items '@stock:[5 7]'
+    added @kind:{tool}
+    docs katze
+    docs @tags:{a}
+    docs '*=>[KNN 1 @v $q]'
+    kept-alias *
+    moved-alias *
+    deleted-alias *
+    dropped-alias *
+''')]
+
 # Enough changes in one partition that compaction records a pass.
 CHURN = [words for key in numbered('{churn}', 200) for words in (['SET', key, 1], ['DEL', key], ['INCR', '{churn}'])]
 
@@ -307,3 +384,16 @@ SESSIONS = numbered('session:', 24)
 EVICTED_BEFORE_SAVE, EVICTED_AFTER_SAVE = SESSIONS[:12], SESSIONS[12:]
 WITHOUT_CART = EVICTED_BEFORE_SAVE[:4] + EVICTED_AFTER_SAVE[:4]
 MISSED = SESSIONS[-1]
+
+SITES = 'eu', 'eu', 'us'
+SITES_ARGS = ['--topology', 'partitioned', '--cluster-replication-factor', 1, '--cluster-name', 'shop']
+
+# The first keeps its load records in the home's log, and the second with each member.
+LOAD_TOPOLOGIES = 'consistent', 'partitioned'
+BEFORE_LOAD = [load_library('unloaded', 1)] + script('''
+    SET unloaded 1
+    RPUSH list:small unloaded
+    FT.CREATE unloaded PREFIX 1 item: SCHEMA price NUMERIC
+''')
+# The stream of the primary that a load follows.
+FOLLOWED = 'INCR copied', 'SELECT 5', 'RPUSH followed a'

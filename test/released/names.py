@@ -4,11 +4,16 @@ import functools
 import re
 import tempfile
 
-import stored  # noqa: F401 (it puts test/support on the path)
+import history
+import stored
+import loads
+import masters
 import topologies
 import web
-from cluster import Cluster
+from cluster import QUICK, Cluster
 from harness import wait_until
+from queries import play
+from sites import named
 
 
 @contextlib.contextmanager
@@ -51,6 +56,32 @@ def deployment_with_a_factor(t):
 
 
 @contextlib.contextmanager
+def deployment_with_sites(t):
+    """A named cluster in two sites that has had a load, and has an index with every type of field."""
+    args = ['--shards', 2, '--topology', 'active-active', '--cluster-name', 'shop', *QUICK]
+    with Cluster(t, 2, args, each=named('--cluster-site', 'ab'), http=True) as cluster:
+        with cluster.nodes[1].conn() as c:
+            loads.load(c, loads.rdb_file(loads.rdb_strings(1)))
+        play(cluster.nodes[1], history.CREATE_SEARCH + history.QUERIES[:1])
+        yield list(cluster.nodes.values())
+        for server in cluster.nodes.values():
+            server.kill()
+
+
+@contextlib.contextmanager
+def deployment_with_loads(t):
+    """One server that CLIENT PAUSE holds in a load, and one whose load follows a primary."""
+    held, following, primary = web.start(t, shards=2), web.start(t, shards=2), masters.Puppet()
+    with held.conn() as c:
+        loads.load_a_part(c)
+    with following.conn() as c:
+        stored.follow(c, primary)
+    yield [held, following]
+    for server in held, following:
+        server.kill()
+
+
+@contextlib.contextmanager
 def deployment_of(topology, t):
     args = ['--shards', 2, '--topology', topology]
     with contextlib.ExitStack() as stack:
@@ -61,7 +92,8 @@ def deployment_of(topology, t):
             server.kill()
 
 
-DEPLOYMENTS = deployment, deployment_with_a_factor, *(functools.partial(deployment_of, x) for x in topologies.NAMES)
+DEPLOYMENTS = (deployment, deployment_with_a_factor, deployment_with_sites, deployment_with_loads,
+               *(functools.partial(deployment_of, x) for x in topologies.NAMES))
 
 
 def flags(help_text):
@@ -71,7 +103,20 @@ def flags(help_text):
 
 def commands(server):
     with server.conn() as c:
-        return {'command ' + name.decode() for name in c('COMMAND', 'LIST')}
+        return ({'command ' + name.decode() for name in c('COMMAND', 'LIST')} |
+                {'category ' + name.decode() for name in c('ACL', 'CAT')})
+
+
+def reply_fields(nodes):
+    """'reply COMMAND FIELD' for LOAD STATUS and FT.INFO."""
+    found = set()
+    for server in nodes:
+        with server.conn() as c:
+            found |= {'reply load|status ' + field for field in loads.status(c)}
+            kind, indexes = c.call('FT._LIST')      # refused during a load
+            for _, index in () if kind == '-' else indexes:
+                found |= {'reply ft.info ' + field.decode() for field in c('FT.INFO', index)[::2]}
+    return found
 
 
 def info_fields(nodes):
@@ -99,6 +144,10 @@ def metrics(nodes):
             found.add('metric ' + name)
             found |= {f'metric {name} {label}' for label in re.findall(r'[{,](\w+)="', labels)}
     return found
+
+
+def shown(nodes):
+    return info_fields(nodes) | metrics(nodes) | reply_fields(nodes)
 
 
 def documented_metrics(page):

@@ -41,17 +41,23 @@ def run(*command, env=None):
                           text=True, timeout=servers.PATIENCE_S, env={'LC_ALL': 'C', **(env or {})})
 
 
+def lacking(path, strings):
+    with open(path, 'rb') as file:
+        program = file.read()
+    return [string for string in strings if string.encode() + b'\0' not in program]
+
+
 @suite.test
 def commands(t):
-    equal(sorted(lines('command') - names.commands(t.server)), [], 'missing')
+    equal(sorted(lines('command', 'category') - names.commands(t.server)), [], 'missing')
 
 
 @suite.test
 def info_fields_and_metrics(t):
-    missing = lines('info', 'metric')
+    missing = lines('info', 'metric', 'reply')
 
     def all_were_seen():
-        missing.difference_update(names.info_fields(nodes), names.metrics(nodes))
+        missing.difference_update(names.shown(nodes))
         return not missing
 
     with contextlib.ExitStack() as stack:
@@ -111,9 +117,7 @@ def variables(t):
 @suite.test
 def variables_of_other_programs(t):
     """The server still has their names. What they do is tested with their features."""
-    with open(t.options.server, 'rb') as file:
-        program = file.read()
-    equal([name for name in released('foreign-variable') if name.encode() + b'\0' not in program], [], 'missing')
+    equal(lacking(t.options.server, released('foreign-variable')), [], 'missing')
 
 
 @suite.test
@@ -136,6 +140,15 @@ def flags_of_the_tools(t):
         equal(unknown, ['--not-a-flag'], program)
     offered = re.findall(r'^  (--[\w-]+)', run(os.path.join(servers.ROOT, 'build', 'weft-tune'), '--help').stdout, re.M)
     equal(sorted(set(released('weft-tune')) - set(offered)), [], 'missing in weft-tune')
+
+
+@suite.test
+def names_of_weft_admin(t):
+    """Its help is printed from the tables that it parses its arguments with."""
+    path = os.path.join(servers.ROOT, 'build', 'weft-admin')
+    offered = re.findall(r'^  ([\w-]+)', run(path, '--help').stdout, re.M)
+    equal(sorted(set(released('weft-admin')) - set(offered)), [], 'missing')
+    equal(lacking(path, released('weft-admin-variable')), [], 'missing')
 
 
 @suite.test

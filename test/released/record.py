@@ -448,6 +448,9 @@ def names_in_source(commit):
                                    ('weft-sim', 'sim/main.c', r'\{"([\w-]+)", [01], 0,'),
                                    ('weft-tune', 'tools/tune/main.py', r"\('--([\w-]+)'")):
         found |= {f'{program} --{flag}' for flag in re.findall(pattern, read(path))}
+    admin = read('tools/admin/main.c') + read('tools/admin/options.c')
+    found |= {'weft-admin ' + word for word in re.findall(r'^    \{"([\w-]+)",', admin, re.M)}
+    found |= {'weft-admin-variable ' + name for name in re.findall(r'variable\("(\w+)"\)', admin)}
     routes = re.findall(r'\{"(/[\w/]+)", HTTP_VERB_(\w+)', read('src/telemetry/web.c'))
     return found | {'route GET /'} | {f'route {method} {path}' for path, method in routes}
 
@@ -459,7 +462,7 @@ def public_names(t):
     for deployment in names.DEPLOYMENTS:
         with deployment(t) as nodes:
             time.sleep(3)  # for the first samples
-            found |= names.commands(nodes[0]) | names.info_fields(nodes) | names.metrics(nodes)
+            found |= names.commands(nodes[0]) | names.shown(nodes)
     write_expected(f'{t.options.release}/names.txt', sorted(found))
 
 

@@ -11,9 +11,12 @@ import tarfile
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(os.path.dirname(HERE), 'support'))
+import loads  # noqa: E402
+import masters  # noqa: E402
 from cluster import Cluster  # noqa: E402
 from harness import equal  # noqa: E402
-from history import FILTER_PROBES, SETTINGS_DIRECTIVES  # noqa: E402
+from history import FILTER_PROBES, QUERIES, SETTINGS_DIRECTIVES  # noqa: E402
+from resp import plain  # noqa: E402
 
 RELEASES = sorted(os.path.dirname(path) for path in glob.glob('*/names.txt', root_dir=HERE))
 DATABASES = 16
@@ -68,8 +71,17 @@ READERS = {
 }
 
 
+def read_indexes(c):
+    """Their names, and if there are any, the keys that each query finds. None: it is refused, as by a dropped alias."""
+    rows = [['index', name] for name in sorted(c('FT._LIST'))]
+    for words in QUERIES if rows else ():
+        reply = c.call(*words)
+        rows.append(['query', *words[1:3], None if reply[0] == '-' else sorted(plain(reply)[1:])])
+    return rows
+
+
 def contents(server):
-    """One line of JSON for each key: database, name, type, expiry time, value. Then one for each library."""
+    """One line of JSON for each key: database, name, type, expiry time, value. Then those of indexes and libraries."""
     lines = []
     with server.conn() as c:
         for database in range(DATABASES):
@@ -80,6 +92,8 @@ def contents(server):
                 if len(json.dumps(value)) > SHOWN_MAX:
                     value = {'sha256': hashlib.sha256(json.dumps(value).encode()).hexdigest()}
                 lines.append(json.dumps([database, as_text(key), kind, c('PEXPIRETIME', key), value]))
+        c('SELECT', 0)
+        lines += [json.dumps(as_text(row)) for row in read_indexes(c)]
         libraries = c('FUNCTION', 'LIST', 'WITHCODE')
     return lines + sorted(json.dumps(as_text(pick(library, 'library_name', 'library_code'))) for library in libraries)
 
@@ -122,6 +136,15 @@ def give_acl_file(server, text):
     path = pathlib.Path(server.dir, 'users.acl')
     path.write_text(text)
     server.args += ['--aclfile', str(path)]
+
+
+def follow(c, primary, *options):
+    """Begins a load that follows a masters.Puppet, whose snapshot has the key `copied`."""
+    load_id = c('LOAD', 'STAGE', 'PRIMARY', '127.0.0.1', primary.port, *options, 'FOLLOW')
+    primary.offer(masters.snapshot({b'copied': b'1'}))
+    loads.rests_in(c, 'staged')
+    c('LOAD', 'START', load_id)
+    loads.rests_in(c, 'following')
 
 
 def restarted(t, size, prefix, args, **how):

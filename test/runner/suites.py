@@ -348,7 +348,7 @@ SLOW = [
     waiting('placement-observe', 20, 'test/blackbox/placement/placement_observe_test.py --server {server} --shards 2'),
     waiting('whole-backup', 110, 'test/blackbox/placement/whole_backup_test.py --server {server} --shards 2', parts=3),
     # released
-    busy('released-names', 4, 'test/released/names_test.py --server {server}', needs=TOOLS),
+    busy('released-names', 4, 'test/released/names_test.py --server {server}', needs=(*TOOLS, 'build/weft-admin')),
     busy('released-stored', 80, 'test/released/stored_test.py --server {server}', parts=2,
          covers=('test/released/0.', 'test/released/version-')),
     # scripting
