@@ -4,7 +4,7 @@
 build/bench/%.so: bench/preload/%.c | deps
 	$(call SHOW,CC)
 	@mkdir -p $(@D)
-	$(Q)$(CC) -D_GNU_SOURCE -std=gnu17 $(WARN) -O2 -shared -fPIC -o $@ $< -ldl -lpthread
+	$(Q)$(CC) -D_GNU_SOURCE -std=gnu23 $(WARN) -O2 -shared -fPIC -o $@ $< -ldl -lpthread
 
 $(OUT)/repair-bench: $(OUT)/bench/repair/main.o $(LIB)
 	$(call LINK)

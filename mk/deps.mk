@@ -1,7 +1,12 @@
 # Installs missing Debian packages. tools/deps.sh has the lists, and takes a lock so that only one installation runs at
 # a time. When nothing is missing, it costs one query to dpkg.
 
-.PHONY: deps deps-run deps-test deps-test-all deps-lint deps-dev deps-scan
+DEPS := deps deps-run deps-test deps-test-all deps-lint deps-dev deps-scan
+.PHONY: compiler $(DEPS)
+# Debian's stable releases do not have GCC 16, so it is checked for and not installed.
+COMPILER_PROBLEM = $(shell tools/compiler.sh $(CC) 2>&1)
+compiler: ; @:$(if $(COMPILER_PROBLEM),$(error $(COMPILER_PROBLEM)))
+$(DEPS): compiler
 deps: ; @tools/deps.sh build
 deps-run: ; @tools/deps.sh run
 deps-test: ; @tools/deps.sh test

@@ -1,6 +1,8 @@
 # Compiler and linker flags for each build mode. EXTRA_CFLAGS adds to them.
 
-CC ?= gcc
+ifeq ($(origin CC),default)
+CC := gcc
+endif
 
 # ccache is used where it is installed, unless CCACHE= is given or the mode reads or writes profiles. Without this
 # directory's path in the debug information, all clones share their objects.
@@ -64,7 +66,7 @@ QUICK := -O1 -g0 -Wno-format-truncation -Wno-maybe-uninitialized
 MACHINE := $(shell uname -m)
 ARCH    ?= $(if $(filter x86_64,$(MACHINE)),-march=x86-64-v2,-fsigned-char -ffp-contract=off)
 
-CFLAGS  = -std=gnu17 $(WARN) $(ARCH) $(CFLAGS.$(MODE)) $(EXTRA_CFLAGS)
+CFLAGS  = -std=gnu23 $(WARN) $(ARCH) $(CFLAGS.$(MODE)) $(EXTRA_CFLAGS)
 LDFLAGS = -Wl,-z,now $(filter -fsanitize=% --coverage,$(CFLAGS.$(MODE)))
 LDLIBS  = $(LIBRARY_LIBS) -lm -lpthread
 # Debian's GCC links like this by default, but upstream's does not. The package's debug symbols need the build ID.

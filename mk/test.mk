@@ -49,16 +49,16 @@ $(OUT)/test/unit/log_recover_test: LDLIBS += -Wl,--wrap=io_dir_list
 build/disk/fuse: test/disk/fuse.c test/disk/disk.c test/disk/disk.h | deps-test
 	$(call SHOW,CC)
 	@mkdir -p $(@D)
-	$(Q)$(CC) -D_GNU_SOURCE -std=gnu17 $(WARN) -O2 -o $@ $(filter %.c,$^) $$(pkg-config --cflags --libs fuse3) -lpthread
+	$(Q)$(CC) -D_GNU_SOURCE -std=gnu23 $(WARN) -O2 -o $@ $(filter %.c,$^) $$(pkg-config --cflags --libs fuse3) -lpthread
 build/disk/preload.so: test/disk/preload.c test/disk/disk.c test/disk/disk.h | deps-test
 	$(call SHOW,CC)
 	@mkdir -p $(@D)
-	$(Q)$(CC) -D_GNU_SOURCE -std=gnu17 $(WARN) -O2 -shared -fPIC -o $@ $(filter %.c,$^) -ldl -lpthread
+	$(Q)$(CC) -D_GNU_SOURCE -std=gnu23 $(WARN) -O2 -shared -fPIC -o $@ $(filter %.c,$^) -ldl -lpthread
 # Gives an ordinary process the address and DNS of a pod (test/kubernetes/play.py).
 build/kubernetes-test/pod_network.so: test/kubernetes/pod_network.c | deps
 	$(call SHOW,CC)
 	@mkdir -p $(@D)
-	$(Q)$(CC) -D_GNU_SOURCE -std=gnu17 $(WARN) -O2 -shared -fPIC -o $@ $< -ldl
+	$(Q)$(CC) -D_GNU_SOURCE -std=gnu23 $(WARN) -O2 -shared -fPIC -o $@ $< -ldl
 # The server of the last release, which is built once and kept outside this tree.
 .PHONY: last-release
 last-release: deps-test ; $(Q)$(PY) test/support/releases.py

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""tools/deps.sh and tools/libraries.sh. Small scripts play dpkg, apt and the compiler; pkg-config is the real one."""
+"""tools/deps.sh, libraries.sh and compiler.sh. Scripts play dpkg, apt and the compiler; pkg-config is the real one."""
 import os
 import shutil
 import subprocess
@@ -64,6 +64,17 @@ class Deps(unittest.TestCase):
         said = self.tool('deps.sh', purpose, status)
         with open(self.path('apt')) as f:
             return said, [line.split() for line in f]
+
+    def test_an_old_compiler_is_refused_in_one_line(self):
+        shutil.copy(os.path.join(TOOLS, 'compiler.sh'), self.dir)
+        for macros in '16 __clang_major__', '17 __clang_major__', '4 22':
+            self.program('cc', 'echo ' + macros)
+            self.assertEqual(self.tool('compiler.sh', 'cc'), '')
+        for script, problem in (('echo 15 __clang_major__', 'is GCC 15'), ('echo 4 14', 'is clang 14'),
+                                ('exit 127', 'does not run')):
+            self.program('cc', script)
+            self.assertRegex(self.tool('compiler.sh', 'cc', 1),
+                             rf"\Aweft needs GCC 16, but 'cc' {problem}. .*#gcc-16 .*\n\Z")
 
     def test_flags_come_from_pkg_config(self):
         self.assertIn('-isystem /opt/lua-5.1', self.tool('libraries.sh', 'cflags'))

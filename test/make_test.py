@@ -50,6 +50,7 @@ FILES = {
                             'open("build/gen/metric_table.c", "w")\n',
     'tools/gen_console.py': '',
     'tools/deps.sh': '#!/bin/sh\necho "start $1" >>installed\necho "end $1" >>installed\n',
+    'tools/compiler.sh': '#!/bin/sh\ncat compiler-problem 2>/dev/null\n',
     'tools/libraries.sh': '#!/bin/sh\n[ -e installed ]\n',
     'bin/nproc': '#!/bin/sh\necho 3\n',
     # Does not exist until the packages are installed, and compiles nothing until three copies have started.
@@ -138,6 +139,12 @@ class Make(unittest.TestCase):
         self.assertIn('-Werror', self.make('build/weft-server', status=2))
         self.assertIn('-Werror', self.make('run', 'WERROR=-Werror', status=2))
         self.assertRegex(self.make('run'), r'(?s)warning: .*unused.*answer 42')
+
+    def test_an_old_compiler_gets_one_line_before_anything_is_installed(self):
+        self.write('compiler-problem', 'weft needs GCC 16\n')
+        for goal in 'run', 'test', 'all':
+            self.assertRegex(self.make(goal, status=2), r'\A.*\*\*\* weft needs GCC 16.*\n\Z')
+        self.assertFalse(os.path.exists(self.path('installed')))
 
     def test_missing_library_stops_the_build(self):
         self.write('tools/libraries.sh', '#!/bin/sh\necho no liburing >&2\nexit 1\n')

@@ -23,7 +23,7 @@ http_package() {
 libraries="libc6-dev liburing-dev libssl-dev libxxhash-dev libzstd-dev libjansson-dev libpcre2-dev liblua5.1-0-dev HTTP"
 libraries="$libraries libstemmer-dev libutf8proc-dev"
 with_http() { echo "$1" | sed "s/HTTP/$(http_package)/"; }
-build="gcc make python3 pkgconf ca-certificates $libraries"
+build="binutils make python3 pkgconf ca-certificates $libraries"
 run="$build redis-tools"
 test="$run libcmocka-dev libfuse3-dev libfaketime redis-server python3-redis python3-yaml tcl tcl-tls"
 test="$test iproute2 procps openssl curl git"
@@ -77,7 +77,7 @@ list_missing() {
     for package in $want; do
         case " $have " in *" $package "*) continue ;; esac
         case $package in
-        gcc | make | npm | clang | clang-format) program=$package ;;
+        make | npm | clang | clang-format) program=$package ;;
         pkgconf) program=pkg-config ;;
         nodejs) program=node ;;
         redis-tools) program=redis-cli ;;

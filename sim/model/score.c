@@ -106,7 +106,7 @@ size_t model_score_format(double score, char out[MODEL_SCORE_TEXT_MAX])
 /* The significant digits of a number's text, and where its point is. */
 static int digits_of(const char *text, size_t len, char *digits, int *point)
 {
-    int count = 0, seen_point = 0, exponent = 0, after = 0, leading = 0;
+    int count = 0, seen_point = 0, exponent = 0, after = 0;
     for (size_t i = 0; i < len; i++) {
         if (text[i] == 'e') {
             exponent = atoi(text + i + 1);
@@ -115,10 +115,7 @@ static int digits_of(const char *text, size_t len, char *digits, int *point)
         if (text[i] == '.') seen_point = 1;
         if (!isdigit((unsigned char)text[i])) continue;
         after += seen_point;
-        if (count == 0 && text[i] == '0') {
-            leading++;
-            continue;
-        }
+        if (count == 0 && text[i] == '0') continue;
         if (count == 32) return 0;
         digits[count++] = text[i];
     }

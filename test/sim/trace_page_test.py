@@ -52,7 +52,7 @@ def build():
     private = os.path.join(OUT, 'sources')
     os.makedirs(os.path.join(private, 'build', 'gen'), exist_ok=True)
     shutil.copy(os.path.join(OUT, 'template.html'), os.path.join(private, 'build', 'gen', 'trace_page.html'))
-    words = ['cc', '-std=gnu17', '-O1', '-g', '-D_GNU_SOURCE', '-DWEFT_DEBUG=1', '-Wall', '-Wextra', '-Werror',
+    words = ['cc', '-std=gnu23', '-O1', '-g', '-D_GNU_SOURCE', '-DWEFT_DEBUG=1', '-Wall', '-Wextra', '-Werror',
              '-Wshadow',
              '-Wno-unused-parameter', '-fsanitize=address,undefined', '-fno-sanitize-recover=all', '-I' + ROOT,
              '-I' + os.path.join(ROOT, 'src')] + [os.path.join(ROOT, s) for s in SOURCES] + ['-o', FIXTURE, '-lm']
