@@ -18,7 +18,7 @@ ARG REVISION
 LABEL org.opencontainers.image.title="weft" \
       org.opencontainers.image.description="A Redis-compatible cache server in which every node can take writes" \
       org.opencontainers.image.licenses="MIT" \
-      org.opencontainers.image.version="0.5.0" \
+      org.opencontainers.image.version="0.6.0" \
       org.opencontainers.image.revision="$REVISION"
 ENV PATH=/usr/bin WEFT_CONTAINER=yes WEFT_HEALTH_SOCKET=/dev/shm/weft-health
 # The user of Redis's and Valkey's images, so that their volumes can be read.

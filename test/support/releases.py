@@ -18,7 +18,7 @@ from server import PATIENCE_S, ROOT
 sys.path.insert(0, os.path.join(ROOT, 'test'))
 from debian_archive import Unavailable, cached  # noqa: E402
 
-COMMITS = {'0.1.0': '606ba13', '0.2.0': 'c9392e03', '0.3.0': 'b4670a52', '0.4.0': '529e805f'}
+COMMITS = {'0.1.0': '606ba13', '0.2.0': 'c9392e03', '0.3.0': 'b4670a52', '0.4.0': '529e805f', '0.5.0': 'b3d9652c'}
 LAST = list(COMMITS)[-1]
 NEEDS_EPOLL = COMMITS['0.1.0'], COMMITS['0.2.0']    # they crash with liburing 2.6
 # Compiling takes longer than the tests do, and the warnings are of no interest.

@@ -81,7 +81,7 @@ spec:
           type: RuntimeDefault
       containers:
       - name: weft
-        image: weft:0.5.0
+        image: weft:0.6.0
         envFrom:
         - configMapRef:
             name: weft

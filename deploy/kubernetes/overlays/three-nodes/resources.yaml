@@ -146,7 +146,7 @@ spec:
             weight: 100
       containers:
       - name: weft
-        image: weft:0.5.0
+        image: weft:0.6.0
         envFrom:
         - configMapRef:
             name: weft
