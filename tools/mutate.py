@@ -36,7 +36,7 @@ import mutants as hunting
 
 ROOT = hunting.ROOT
 LEFT_OUT = ('src/io/', 'src/server/', 'src/maelstrom/', 'src/base/mutant', 'src/base/mark', 'src/base/check')
-SILENT = re.compile(r'\b(CHECK|DCHECK|MARK|MUTANT|_Static_assert|__builtin_prefetch|TABLE_KEEP_PREFETCH|POISON|UNPOISON'
+SILENT = re.compile(r'\b(CHECK|DCHECK|MARK|MUTANT|_?[Ss]tatic_assert|__builtin_prefetch|TABLE_KEEP_PREFETCH|POISON|UNPOISON'
                     r'|snprintf|\w*prefetch\w*)\b')
 TOKEN = re.compile(r'''
     (?P<comment>/\*.*?\*/|//[^\n]*) | (?P<text>"(?:[^"\\\n]|\\.)*") | (?P<char>'(?:[^'\\\n]|\\.)*')

@@ -40,7 +40,7 @@ OBJECTS = os.environ.get('WEFT_OBJECTS', 'build/release')
 GENERATED = ('command_handlers.h', 'metric_ids.h')
 PURE_HEADERS = set('''
     assert.h ctype.h errno.h float.h inttypes.h limits.h math.h stdalign.h stdarg.h stdatomic.h stdbool.h stddef.h
-    malloc.h stdint.h stdio.h stdlib.h string.h strings.h
+    malloc.h stdckdint.h stdint.h stdio.h stdlib.h string.h strings.h
     emmintrin.h immintrin.h nmmintrin.h smmintrin.h tmmintrin.h arm_neon.h
     sanitizer/asan_interface.h xxhash.h zstd.h jansson.h http_parser.h llhttp.h lauxlib.h lua.h lualib.h
     openssl/sha.h pcre2.h libstemmer.h utf8proc.h

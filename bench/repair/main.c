@@ -55,7 +55,7 @@ static struct node *node_create(unsigned id)
 {
     static const struct slab_memory memory = {
         io_memory_reserve, io_memory_unreserve, io_memory_decommit, io_memory_is_back, NULL, NULL};
-    struct node *node = aligned_alloc(_Alignof(struct node), sizeof *node);
+    struct node *node = aligned_alloc(alignof(struct node), sizeof *node);
     CHECK(node);
     memset(node, 0, sizeof *node);
     config_init(&node->config);

@@ -2,8 +2,6 @@
 #ifndef WEFT_SIM_APPS_RESET_H
 #define WEFT_SIM_APPS_RESET_H
 
-#include <stdbool.h>
-
 struct run;
 
 void reset_fill_keys(struct run *run); /* those that were evicted; lets time pass */

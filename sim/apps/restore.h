@@ -5,8 +5,6 @@
 #ifndef WEFT_SIM_APPS_RESTORE_H
 #define WEFT_SIM_APPS_RESTORE_H
 
-#include <stdbool.h>
-
 struct run;
 
 void restore_check(struct run *run);

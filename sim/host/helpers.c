@@ -5,7 +5,7 @@
 #include "io/fiber.h"
 #include "shard/node.h"
 
-_Static_assert(RUN_HELPERS == NODE_HELPERS, "an actor for each");
+static_assert(RUN_HELPERS == NODE_HELPERS, "an actor for each");
 
 static void stand_still(void *context)
 {

@@ -76,7 +76,7 @@ struct increx {
     long double amount, lbound, ubound;
     int64_t deadline_ms;
 };
-_Static_assert(LDBL_MANT_DIG >= 64, "the model computes integers as long doubles");
+static_assert(LDBL_MANT_DIG >= 64, "the model computes integers as long doubles");
 
 static bool read_number(struct slice text, bool is_float, long double *out)
 {

@@ -454,7 +454,7 @@ static const struct verb {
     {"expect-repairs", "NODES COUNT", expect_repairs, true, "cluster_copies_taken of each node"},
     {"expect-unsettled", "NODES LEAST MOST", expect_unsettled, true, "cluster_unsettled_keys of each node"},
 };
-_Static_assert(ARRAY_LEN(verbs) <= SCRIPT_VERBS_MAX, "a counter for each");
+static_assert(ARRAY_LEN(verbs) <= SCRIPT_VERBS_MAX, "a counter for each");
 
 const char *faults_verb(int index)
 {

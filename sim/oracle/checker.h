@@ -6,7 +6,6 @@
 #ifndef WEFT_SIM_ORACLE_CHECKER_H
 #define WEFT_SIM_ORACLE_CHECKER_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "base/slice.h"

@@ -27,7 +27,7 @@ OBSERVE(durable_log_failure)
 
 /* A merge may leave a key that lacks changes which another node has evicted. That counts as an eviction too. */
 #define OBSERVE_MERGE(function)                                                                              \
-    __typeof__(function) __real_##function, __wrap_##function;                                               \
+    typeof(function) __real_##function, __wrap_##function;                                               \
     void __wrap_##function(struct open_key *k, const struct vector *known, const struct vector *seen,        \
                            bool is_suspect)                                                                  \
     {                                                                                                        \
@@ -38,7 +38,7 @@ OBSERVE(durable_log_failure)
 OBSERVE_MERGE(evicted_settle)
 
 /* A repair also takes over what its source has evicted of changes that are new here. No key is opened for that. */
-__typeof__(crdt_repair_end) __real_crdt_repair_end, __wrap_crdt_repair_end;
+typeof(crdt_repair_end) __real_crdt_repair_end, __wrap_crdt_repair_end;
 void __wrap_crdt_repair_end(struct crdt *crdt)
 {
     struct process *process = crdt->node->context;

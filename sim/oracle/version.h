@@ -3,7 +3,6 @@
 #ifndef WEFT_SIM_ORACLE_VERSION_H
 #define WEFT_SIM_ORACLE_VERSION_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* All zeros: nothing. */

@@ -13,7 +13,7 @@
 #include "types/hash.h"
 #include "types/list.h"
 
-_Static_assert(WRITES_PARTITIONS == PARTITION_COUNT, "a fold for each");
+static_assert(WRITES_PARTITIONS == PARTITION_COUNT, "a fold for each");
 
 static const enum fold_type fold_types[ITEM_TYPE_COUNT] = {
     [ITEM_STRING] = FOLD_STRING, [ITEM_HASH] = FOLD_HASH, [ITEM_SET] = FOLD_SET,

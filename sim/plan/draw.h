@@ -2,8 +2,6 @@
 #ifndef WEFT_SIM_PLAN_DRAW_H
 #define WEFT_SIM_PLAN_DRAW_H
 
-#include <stdbool.h>
-
 #include "base/prng.h"
 
 static inline int draw_between(struct prng *prng, int least, int most)

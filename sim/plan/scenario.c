@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-static _Noreturn void refuse(const struct scenario *scenario, int number, const char *problem)
+[[noreturn]] static void refuse(const struct scenario *scenario, int number, const char *problem)
 {
     fprintf(stderr, "weft-sim: %s:%d: %s\n", scenario->path, number, problem);
     exit(2);

@@ -72,7 +72,7 @@ static const char *const features[] = {
     "cluster=no", "nodes=2",  "nodes=5",  "factor",       "zones",      "home=some", "home=all", "witness",
     "causal",     "eviction", "log=none", "log=everysec", "log=always", "archive",   "slots",    "tracking",
     "scripts",    "pubsub",   "types",    "large",        "origins",    "users",     "json",     "bloom"};
-_Static_assert(ARRAY_LEN(features) <= FEATURES_MAX, "a bit for each");
+static_assert(ARRAY_LEN(features) <= FEATURES_MAX, "a bit for each");
 
 /* The pairs that the server does not support. The second gives way, unless the command line names it. */
 static const struct {

@@ -2,7 +2,6 @@
 #ifndef WEFT_SIM_PLAN_SETTINGS_H
 #define WEFT_SIM_PLAN_SETTINGS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

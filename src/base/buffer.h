@@ -8,7 +8,6 @@
 #ifndef WEFT_BASE_BUFFER_H
 #define WEFT_BASE_BUFFER_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <string.h>
 

@@ -10,9 +10,9 @@
 #define FIRST_SHARE    8    /* a further chain begins with this fraction of the first layer's capacity, */
 #define CAPACITY_LEAST 1000 /* ... but is not made smaller than this */
 
-_Static_assert(BLOOM_SCALED_LAYERS_MAX == 1U << CHAIN_SHIFT &&
-                   ORIGIN_NODES << CHAIN_SHIFT == 1U << BLOOM_ID_SHIFT,
-               "each node has a chain of any length");
+static_assert(BLOOM_SCALED_LAYERS_MAX == 1U << CHAIN_SHIFT &&
+                  ORIGIN_NODES << CHAIN_SHIFT == 1U << BLOOM_ID_SHIFT,
+              "each node has a chain of any length");
 
 static bool may_have_chains(const struct bloom_layer *layer)
 {

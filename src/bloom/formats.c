@@ -3,6 +3,7 @@
 
 #include <float.h>
 #include <math.h>
+#include <stdckdint.h>
 
 #include "io/heap.h"
 #include "store/replay/tell.h"
@@ -96,7 +97,7 @@ int bloom_read_header(struct slice bytes, uint64_t max_bytes, struct value *filt
     for (size_t at = sizeof head; at < bytes.len; at += sizeof layer) {
         memcpy(&layer, bytes.ptr + at, sizeof layer);
         TRY(append_redis(filter, head, layer, (struct bitmap){0}));
-        if (__builtin_sub_overflow(max_bytes, layer.bytes, &max_bytes)) return RDB_NO_MEMORY;
+        if (ckd_sub(&max_bytes, max_bytes, layer.bytes)) return RDB_NO_MEMORY;
     }
     return bloom_totals_of(filter).items == head.items ? RDB_OK : RDB_CORRUPT;
 }

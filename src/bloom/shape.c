@@ -2,6 +2,7 @@
 #include "bloom/shape.h"
 
 #include <math.h>
+#include <stdckdint.h>
 
 #include "base/murmur.h"
 
@@ -52,8 +53,7 @@ bool bloom_shape_grow(struct bloom_shape *shape)
 {
     shape->error *= shape->options & BLOOM_SIPHASH ? shape->tightening : 0.5;
     return !(shape->options & BLOOM_NONSCALING) &&
-           !__builtin_mul_overflow(shape->capacity, shape->expansion, &shape->capacity) &&
-           bloom_shape_compute(shape);
+           !ckd_mul(&shape->capacity, shape->capacity, shape->expansion) && bloom_shape_compute(shape);
 }
 
 /* ---- hashes ---- */

@@ -33,7 +33,7 @@ struct bloom_shape {
     uint8_t log2_bits; /* not 0: only 2^this bits are used */
     uint64_t seed[4];  /* BLOOM_SIPHASH */
 };
-_Static_assert(sizeof(struct bloom_shape) == 72, "a shape has no padding");
+static_assert(sizeof(struct bloom_shape) == 72, "a shape has no padding");
 
 struct bloom_hash {
     uint64_t a, b;

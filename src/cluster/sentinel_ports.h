@@ -5,7 +5,6 @@
 #ifndef WEFT_CLUSTER_SENTINEL_PORTS_H
 #define WEFT_CLUSTER_SENTINEL_PORTS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* All zeros: the node has no sentinel-port. */

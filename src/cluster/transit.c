@@ -3,7 +3,7 @@
 
 #include "cluster/resume.h"
 
-_Static_assert(TRANSIT_LANES == LOG_LANES_MAX, "a lane for each shard");
+static_assert(TRANSIT_LANES == LOG_LANES_MAX, "a lane for each shard");
 
 struct transit_state {
     struct batch_queue held; /* requests that wait for sources */

@@ -55,13 +55,13 @@ struct transit_mail {
 
 struct transit {
     /* From the shards. */
-    _Alignas(64) struct inbox outgoing;
+    alignas(64) struct inbox outgoing;
     _Atomic int64_t unsent_bytes[ORIGIN_NODES], unsent_large_bytes[ORIGIN_NODES];
     _Atomic uint64_t broken; /* node IDs: a batch was malformed or is lost, so the session has to end */
     _Atomic uint64_t last_client_id;
     _Atomic uint64_t sent_commands, served_commands, failed_commands, resumptions;
     /* Read in every iteration, and seldom written. */
-    _Alignas(64) _Atomic uint32_t link_changes;
+    alignas(64) _Atomic uint32_t link_changes;
     _Atomic uint32_t takers;              /* the first so many shards take requests */
     _Atomic uint32_t clients;             /* that have forwarding state, without proxies */
     _Atomic bool has_redirect_targets;    /* a peer has ever redirected invalidations to a client here */
@@ -71,7 +71,7 @@ struct transit {
     _Atomic int64_t ticked_us;                /* the cluster thread's last tick; monotonic */
     _Atomic int64_t lacks_causes_until_us;    /* monotonic: causal order holds up commands on home keys */
     struct {
-        _Alignas(64) struct inbox inbox;
+        alignas(64) struct inbox inbox;
     } shards[TRANSIT_LANES];
     struct transit_sources sources;
     struct inbox moves; /* LINK_MOVE, to shard 0 */

@@ -13,7 +13,7 @@ typedef http_parser parser_t;
 typedef http_parser_settings settings_t;
 #endif
 
-_Static_assert(sizeof(parser_t) <= sizeof((struct http_reader){0}.library), "the parser fits");
+static_assert(sizeof(parser_t) <= sizeof((struct http_reader){0}.library), "the parser fits");
 
 /* ---- what differs between the libraries ---- */
 

@@ -4,7 +4,6 @@
 #ifndef WEFT_HTTP_READER_H
 #define WEFT_HTTP_READER_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -37,7 +36,7 @@ struct http_reader {
     const struct http_reader_calls *calls;
     void *user;
     bool is_in_body, is_after_cr;
-    _Alignas(uint64_t) unsigned char library[128];
+    alignas(uint64_t) unsigned char library[128];
 };
 
 enum http_reader_kind { HTTP_READS_REQUESTS, HTTP_READS_RESPONSES };

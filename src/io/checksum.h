@@ -2,7 +2,6 @@
 #ifndef WEFT_IO_CHECKSUM_H
 #define WEFT_IO_CHECKSUM_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #define CHECKSUM_TEXT_MAX 45 /* with the NUL */

@@ -18,8 +18,6 @@
 #ifndef WEFT_LOAD_MACHINE_H
 #define WEFT_LOAD_MACHINE_H
 
-#include <stdbool.h>
-
 enum loader_step {
     LOADER_IDLE,
     LOADER_FAILED,

@@ -37,7 +37,7 @@ static bool begin(struct loader *loader)
     struct shard *shard = loader->shard;
     const struct node *node = shard_node(shard);
     const struct partition *model = node->partitions[0];
-    struct loader_verifier *verifier = aligned_alloc(_Alignof(struct loader_verifier), sizeof *verifier);
+    struct loader_verifier *verifier = aligned_alloc(alignof(struct loader_verifier), sizeof *verifier);
     if (!verifier ||
         !partition_init(&verifier->partition, 0, model->databases, node->memory, model->limit_bytes)) {
         free(verifier);

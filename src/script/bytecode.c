@@ -9,7 +9,7 @@
 #define JUMP_BIAS 131071
 #define HAS_ARG   1 /* a bit of the variadic flags */
 
-_Static_assert(BYTECODE_UPVALUES_MAX == LUAI_MAXUPVALUES, "as Lua was configured");
+static_assert(BYTECODE_UPVALUES_MAX == LUAI_MAXUPVALUES, "as Lua was configured");
 
 static int append(lua_State *L, const void *bytes, size_t len, void *buffer)
 {

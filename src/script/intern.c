@@ -110,7 +110,7 @@ struct interned *script_intern(lua_State *L, const char *text, size_t len)
 /* ---- checks ---- */
 
 struct arena {
-    _Alignas(16) char bytes[16384]; /* a new state takes 3 KB */
+    alignas(16) char bytes[16384]; /* a new state takes 3 KB */
     size_t used;
 };
 

@@ -15,7 +15,6 @@
 #define WEFT_SCRIPT_INTERN_H
 
 #include <lua.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 /* Whether that comparison succeeded. For tests. */

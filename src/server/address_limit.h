@@ -3,7 +3,6 @@
 #ifndef WEFT_SERVER_ADDRESS_LIMIT_H
 #define WEFT_SERVER_ADDRESS_LIMIT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #define ADDRESS_LIMIT_ADVICE_MAX 512

@@ -6,7 +6,6 @@
 #ifndef WEFT_SESSION_COUNTS_H
 #define WEFT_SESSION_COUNTS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct session;

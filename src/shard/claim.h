@@ -5,7 +5,6 @@
 #ifndef WEFT_SHARD_CLAIM_H
 #define WEFT_SHARD_CLAIM_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/bitmap.h"

@@ -6,7 +6,7 @@
 struct home_store *home_store_create(uint16_t databases, const struct slab_memory *memory, size_t limit_bytes,
                                      unsigned first, unsigned end)
 {
-    struct home_store *store = aligned_alloc(_Alignof(struct home_store), sizeof *store);
+    struct home_store *store = aligned_alloc(alignof(struct home_store), sizeof *store);
     if (!store) return NULL;
     memset(store, 0, sizeof *store);
     io_mutex_init(&store->lock);

@@ -46,8 +46,8 @@ struct home_store {
     struct buffer recent[2]; /* its newest entries, each with its length; the older ones first */
 
     /* Any thread may read these. The siblings become writable, or replicas, one at a time. */
-    _Alignas(64) _Atomic uint64_t writer_term; /* in which some are writable; 0: none is */
-    _Atomic bool is_open;                      /* those that the reader has locked are writable */
+    alignas(64) _Atomic uint64_t writer_term; /* in which some are writable; 0: none is */
+    _Atomic bool is_open;                     /* those that the reader has locked are writable */
     _Atomic bool has_images;
     _Atomic uint64_t last_image_id;
     /* The entry with this node's newest operation. Read the index first. UINT64_MAX: one was lost. */
@@ -60,10 +60,10 @@ struct home_store {
     /* Not 0: this node is the home, and cannot commit the entries after this one (cluster/home/commits.c). */
     _Atomic uint64_t stuck_index;
 
-    _Alignas(64) struct home_replica replica;
+    alignas(64) struct home_replica replica;
 
     /* For the end of the home log, and for `images`, which changes only with HOME_PARTITION locked too. */
-    _Alignas(64) struct io_mutex lock;
+    alignas(64) struct io_mutex lock;
     struct home_image *images; /* persist/wal/home_image.h */
 };
 

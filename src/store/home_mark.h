@@ -3,7 +3,6 @@
 #ifndef WEFT_STORE_HOME_MARK_H
 #define WEFT_STORE_HOME_MARK_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define HOME_GROUP_RANDOM_BITS 14 /* groups that are founded on its keys inherit the other bits */

@@ -31,7 +31,7 @@
 #define USAGE_REUSED      (1u << 31)
 #define USAGE_SCALE_SHIFT 29
 #define USAGE_FINEST      (3u << USAGE_SCALE_SHIFT)
-_Static_assert((USAGE_REUSED | USAGE_FINEST) == ITEM_USAGE_BITS, "the item's header reserves these bits");
+static_assert((USAGE_REUSED | USAGE_FINEST) == ITEM_USAGE_BITS, "the item's header reserves these bits");
 
 #define USAGE_LFU_POLICIES (1u << CONFIG_POLICY_ALLKEYS_LFU | 1u << CONFIG_POLICY_VOLATILE_LFU)
 #define USAGE_LRM_POLICIES (1u << CONFIG_POLICY_ALLKEYS_LRM | 1u << CONFIG_POLICY_VOLATILE_LRM)

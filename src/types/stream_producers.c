@@ -7,8 +7,8 @@
 
 #define PRODUCER sizeof(struct stream_producer)
 #define RECEIPT  sizeof(struct stream_receipt)
-_Static_assert(PRODUCER % 8 == 0 && RECEIPT == offsetof(struct stream_receipt, name),
-               "their names have handles");
+static_assert(PRODUCER % 8 == 0 && RECEIPT == offsetof(struct stream_receipt, name),
+              "their names have handles");
 
 /* ---- the table ---- */
 

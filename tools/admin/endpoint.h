@@ -2,8 +2,6 @@
 #ifndef WEFT_TOOLS_ADMIN_ENDPOINT_H
 #define WEFT_TOOLS_ADMIN_ENDPOINT_H
 
-#include <stdbool.h>
-
 struct tls_options {
     const char *cacert, *cacertdir, *cert, *key, *sni, *ciphers, *ciphersuites;
     bool insecure;

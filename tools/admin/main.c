@@ -29,7 +29,7 @@ static void print_help(void)
     options_print();
 }
 
-static _Noreturn void run_command(void)
+[[noreturn]] static void run_command(void)
 {
     for (const struct command *command = commands; command < commands + ARRAY_LEN(commands); command++) {
         if (!same(command->name, options.command)) continue;

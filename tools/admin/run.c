@@ -104,7 +104,7 @@ void run_on_failure(void (*undo)(void *), void *context)
         formatted;                                                                                           \
     })
 
-static _Noreturn void end_with_error(int status, const char *text)
+[[noreturn]] static void end_with_error(int status, const char *text)
 {
     const bool is_first = !run.has_failed;
     run.has_failed = true;

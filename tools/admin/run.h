@@ -11,12 +11,12 @@ enum { EXIT_USAGE = 2 };
 
 void run_begin(void);
 json_t *run_result(void); /* the object that --json prints */
-_Noreturn void run_end(int status);
+[[noreturn]] void run_end(int status);
 
 /* A failure, or the end of a dry run, calls `undo`. It may fail too. NULL: there is nothing to undo. */
 void run_on_failure(void (*undo)(void *), void *context);
-PRINTF(1) _Noreturn void fail(const char *pattern, ...);
-PRINTF(1) _Noreturn void fail_usage(const char *pattern, ...);
+[[noreturn]] PRINTF(1) void fail(const char *pattern, ...);
+[[noreturn]] PRINTF(1) void fail_usage(const char *pattern, ...);
 void fail_if_interrupted(void);
 
 PRINTF(1) void say(const char *pattern, ...);

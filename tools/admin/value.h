@@ -6,7 +6,6 @@
 #define WEFT_TOOLS_ADMIN_VALUE_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <string.h>
 

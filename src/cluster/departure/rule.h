@@ -13,7 +13,6 @@
 #ifndef WEFT_CLUSTER_DEPARTURE_RULE_H
 #define WEFT_CLUSTER_DEPARTURE_RULE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define DEPARTURE_REASON_MAX 200

@@ -13,7 +13,7 @@
 
 #define ANSWER_US 5000000 /* a node that is linked may still be paused */
 
-_Static_assert(CLIENT_ID_NODES == ORIGIN_NODES, "a client ID names any node");
+static_assert(CLIENT_ID_NODES == ORIGIN_NODES, "a client ID names any node");
 
 static bool is_named(const struct forward_call *call, const char *full_name)
 {

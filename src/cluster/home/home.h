@@ -149,7 +149,7 @@ enum home_syncing { HOME_SYNCS_NEVER, HOME_SYNCS_SOON, HOME_SYNCS_ALWAYS };
 
 struct home_shared {
     /* From the shards. */
-    _Alignas(64) struct inbox to_thread;
+    alignas(64) struct inbox to_thread;
     _Atomic uint64_t reply_waiters; /* shards that hold replies back */
     _Atomic uint32_t closings;      /* of HOME_CLOSE; after the last entry has been sent */
     _Atomic uint32_t breaks;        /* the keys no longer match any mark, for lack of memory or a bad entry */
@@ -170,7 +170,7 @@ struct home_shared {
     bool has_own_data;           /* it has loaded all that its data directory had, and nothing else */
 
     /* To shard 0. */
-    _Alignas(64) struct inbox to_shard;
+    alignas(64) struct inbox to_shard;
     _Atomic uint64_t letters_sent;
     _Atomic uint64_t stop_letters; /* 1 + the letters to carry out before a stop; 0: not known yet */
     _Atomic int64_t unapplied_bytes;
@@ -181,26 +181,26 @@ struct home_shared {
     _Atomic bool may_lack_entries;            /* of the term that opens; see struct lease_status */
 
     /* For replies. The last two belong to `commit_term`, which is 0 while they are reset. */
-    _Alignas(64) _Atomic uint64_t leading_term; /* in which more may be committed; 0: none */
+    alignas(64) _Atomic uint64_t leading_term; /* in which more may be committed; 0: none */
     _Atomic uint64_t commit_term, committed;
     _Atomic int64_t serves_until_us;
     _Atomic uint32_t commit_round; /* rises after any of these has changed */
 
     /* Read in every iteration, and seldom written. */
-    _Alignas(64) _Atomic uint64_t serving_term; /* of the home that takes commands; 0: none is known */
-    _Atomic bool is_unheard;                    /* lease_status.is_unheard */
-    _Atomic bool hears_majority;                /* of the voters, so they may elect a home */
-    _Atomic bool is_stale;                      /* staleness.c */
-    _Atomic bool is_congested;                  /* too much is not committed */
-    _Atomic bool cannot_commit;                 /* the home of `serving_term` says so (commits.c) */
-    _Atomic bool delays_stop;                   /* another voter can take over from this node, and has not */
-    _Atomic bool is_last_copy; /* it is the home, and no follower has caught up with it yet */
+    alignas(64) _Atomic uint64_t serving_term; /* of the home that takes commands; 0: none is known */
+    _Atomic bool is_unheard;                   /* lease_status.is_unheard */
+    _Atomic bool hears_majority;               /* of the voters, so they may elect a home */
+    _Atomic bool is_stale;                     /* staleness.c */
+    _Atomic bool is_congested;                 /* too much is not committed */
+    _Atomic bool cannot_commit;                /* the home of `serving_term` says so (commits.c) */
+    _Atomic bool delays_stop;                  /* another voter can take over from this node, and has not */
+    _Atomic bool is_last_copy;                 /* it is the home, and no follower has caught up with it yet */
     _Atomic uint32_t keys_version;
     struct io_mutex keys_lock;
     struct home_keys *keys; /* a reference, or NULL */
 
     /* For INFO. */
-    _Alignas(64) _Atomic uint64_t voters, index, ring_bytes, copies_made, copies_taken, repeated_waits;
+    alignas(64) _Atomic uint64_t voters, index, ring_bytes, copies_made, copies_taken, repeated_waits;
     _Atomic uint64_t indexes[ORIGIN_NODES]; /* at the home: what each follower has */
     _Atomic bool may_vote, is_used;         /* the latter: the cluster has or wants home keys */
 

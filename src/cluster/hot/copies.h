@@ -34,7 +34,7 @@ struct hot_copy;
 
 struct hot_copies {
     struct hot_partition {
-        _Alignas(64) _Atomic uint32_t lock;
+        alignas(64) _Atomic uint32_t lock;
         _Atomic uint32_t epoch; /* older copies are void */
         _Atomic uint32_t count;
         struct hot_copy **buckets; /* NULL while it has no copy */
@@ -43,7 +43,7 @@ struct hot_copies {
         _Atomic int64_t heard_us; /* monotonic */
         _Atomic uint32_t map_version;
     } holders[ORIGIN_NODES];
-    _Alignas(64) _Atomic int64_t bytes;
+    alignas(64) _Atomic int64_t bytes;
     _Atomic uint32_t count, last_ticket;
     _Atomic uint64_t hits;
 };

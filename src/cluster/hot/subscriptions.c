@@ -8,7 +8,7 @@
 #define SUBSCRIPTION_US (HOT_LEASE_US + 1000000)
 #define ALIVE_US        (HOT_SILENCE_US / 5)
 
-_Static_assert(SUBSCRIPTION_US > HOT_LEASE_US, "changes are reported for as long as a copy is used");
+static_assert(SUBSCRIPTION_US > HOT_LEASE_US, "changes are reported for as long as a copy is used");
 
 struct hot_table {
     uint32_t count, capacity;

@@ -20,7 +20,7 @@
 #define IDENTITY_WAIT_TEXT 256
 
 struct identity_wait {
-    _Alignas(4) uint8_t reason; /* enum founding_wait */
+    alignas(4) uint8_t reason; /* enum founding_wait */
     uint8_t seed;
     uint16_t cause; /* enum membership_cause of a silent seed, or the errno of storing */
 };

@@ -3,8 +3,8 @@
 
 #include "base/crc.h"
 
-_Static_assert(LINK_MOVE == 58 && LINK_BACKUP == 78,
-               "released kinds keep their numbers: add new ones at the end");
+static_assert(LINK_MOVE == 58 && LINK_BACKUP == 78,
+              "released kinds keep their numbers: add new ones at the end");
 
 static uint32_t sum_head(const struct message_head *head)
 {

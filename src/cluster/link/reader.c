@@ -62,7 +62,7 @@ static inline enum link_read read_body(struct link_input *in, struct slice *data
 /* CHANNEL_CONTROL: this is not the kind of a piece. */
 static enum link_channel channel_of_piece(uint8_t kind)
 {
-    _Static_assert(LINK_STREAM_PIECE - LINK_HOME_PIECE == CHANNEL_STREAM - CHANNEL_HOME, "in the same order");
+    static_assert(LINK_STREAM_PIECE - LINK_HOME_PIECE == CHANNEL_STREAM - CHANNEL_HOME, "in the same order");
     const bool is_piece = kind >= LINK_HOME_PIECE && kind <= LINK_STREAM_PIECE;
     return is_piece ? CHANNEL_HOME + (kind - LINK_HOME_PIECE) : CHANNEL_CONTROL;
 }

@@ -13,7 +13,7 @@
            " (docs/operate/upgrades.md)"
 #define TO_OTHERS REASON " (docs/operate/upgrades.md)"
 
-_Static_assert(sizeof TO_OLD_RELEASE <= LOGGED_MAX, "the advice is logged whole");
+static_assert(sizeof TO_OLD_RELEASE <= LOGGED_MAX, "the advice is logged whole");
 
 bool refusal_is_old_greeting(struct slice hello)
 {

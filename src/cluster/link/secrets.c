@@ -5,8 +5,8 @@
 
 #define DOUBT_US 2000000 /* the peer's new proofs may be on their way */
 
-_Static_assert(sizeof(struct link_greeting) + sizeof((struct link_trust *)0)->proofs <= LINK_GREETING_MAX,
-               "a challenge fits");
+static_assert(sizeof(struct link_greeting) + sizeof((struct link_trust *)0)->proofs <= LINK_GREETING_MAX,
+              "a challenge fits");
 
 struct secrets *secrets_create(const struct config *config)
 {

@@ -22,7 +22,6 @@
 #ifndef WEFT_CLUSTER_ORIGINS_REUSE_H
 #define WEFT_CLUSTER_ORIGINS_REUSE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct cluster_thread;

@@ -8,7 +8,6 @@
 #ifndef WEFT_CLUSTER_STREAM_ARRIVALS_H
 #define WEFT_CLUSTER_STREAM_ARRIVALS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct cluster_link;

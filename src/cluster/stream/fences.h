@@ -17,7 +17,6 @@
 #ifndef WEFT_CLUSTER_STREAM_FENCES_H
 #define WEFT_CLUSTER_STREAM_FENCES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct cluster_thread;

@@ -10,7 +10,6 @@
 #ifndef WEFT_CLUSTER_STREAM_METADATA_H
 #define WEFT_CLUSTER_STREAM_METADATA_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define METADATA_GIVE_UP_US 8000000 /* longer than a member takes to count as silent */

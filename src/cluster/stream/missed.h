@@ -21,7 +21,6 @@
 #ifndef WEFT_CLUSTER_STREAM_MISSED_H
 #define WEFT_CLUSTER_STREAM_MISSED_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct cluster_link;

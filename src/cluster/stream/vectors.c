@@ -6,7 +6,7 @@
 #include "cluster/placement/rules/holding.h"
 
 #define IS_PATCH 8U
-_Static_assert(2U * HOLDING_SEALED + 1 < IS_PATCH, "the flags of a part");
+static_assert(2U * HOLDING_SEALED + 1 < IS_PATCH, "the flags of a part");
 
 static struct slice keep(char **at, struct slice bytes)
 {

@@ -15,7 +15,6 @@
 #ifndef WEFT_CLUSTER_STREAM_WAL_SYNC_H
 #define WEFT_CLUSTER_STREAM_WAL_SYNC_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* What a node has of a peer's writes, and of the home keys. */

@@ -18,7 +18,6 @@
 #ifndef WEFT_CLUSTER_WHOLENESS_RULE_H
 #define WEFT_CLUSTER_WHOLENESS_RULE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* The same for all partitions. */

@@ -21,7 +21,7 @@
 #define MET_NOBODY UINT64_C(1) /* among the creditors */
 #define FILLED_US  10000000    /* between writes that only note that empty partitions have got data */
 
-_Static_assert(sizeof(struct wholeness_record) == 72, "it is stored as it is");
+static_assert(sizeof(struct wholeness_record) == 72, "it is stored as it is");
 
 static void write_path(const char *directory, char path[LOG_PATH_MAX])
 {

@@ -7,6 +7,7 @@
 
 #include <float.h>
 #include <math.h>
+#include <stdckdint.h>
 
 /* Each may be given once. */
 enum option { AMOUNT, LOWER, UPPER, SATURATE, TTL, PERSIST, ONLY_WITHOUT_TTL, OPTION_COUNT };
@@ -125,8 +126,7 @@ static const char *add_integers(const struct increment *increment, const struct 
     outcome->old.integer = old;
     outcome->is_outside = sum < lower || sum > upper;
     outcome->result.integer = sum < lower ? lower : sum > upper ? upper : (int64_t)sum;
-    if (__builtin_sub_overflow(outcome->result.integer, old, &outcome->applied.integer) &&
-        increment->at[SATURATE])
+    if (ckd_sub(&outcome->applied.integer, outcome->result.integer, old) && increment->at[SATURATE])
         return "ERR applied increment would overflow";
     return NULL;
 }

@@ -12,7 +12,6 @@
 #define WEFT_CRDT_LATTICE_DOT_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #define DOT_ALIAS_BITS 12

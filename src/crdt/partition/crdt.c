@@ -57,7 +57,7 @@ struct crdt *crdt_create(struct crdt_node *node, struct partition *partition,
                          const struct slab_memory *memory)
 {
     CHECK(partition_count_hint(partition, false) == 0);
-    struct crdt *crdt = aligned_alloc(_Alignof(struct crdt), sizeof *crdt);
+    struct crdt *crdt = aligned_alloc(alignof(struct crdt), sizeof *crdt);
     if (!crdt) return NULL;
     memset(crdt, 0, sizeof *crdt);
     if (!partition_init(&crdt->side, partition->id, partition->databases, memory, partition->limit_bytes)) {

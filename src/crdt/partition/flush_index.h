@@ -18,7 +18,6 @@
 #ifndef WEFT_CRDT_PARTITION_FLUSH_INDEX_H
 #define WEFT_CRDT_PARTITION_FLUSH_INDEX_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/bitmap.h"

@@ -161,7 +161,7 @@ struct crdt {
     struct removed_value *expected; /* removed.h */
     struct stash stash;
     /* Other nodes' changes also need these. */
-    _Alignas(64) struct slice unlogged; /* the change that is being applied, until it is in the WAL */
+    alignas(64) struct slice unlogged; /* the change that is being applied, until it is in the WAL */
     struct buffer logged_vector;
     struct vector their_seen;
     struct context_cache their_context; /* of `their_seen` */

@@ -5,7 +5,6 @@
 #ifndef WEFT_CRDT_PARTITION_KEY_MARKS_H
 #define WEFT_CRDT_PARTITION_KEY_MARKS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/buffer.h"

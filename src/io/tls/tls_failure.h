@@ -3,8 +3,6 @@
 #ifndef WEFT_IO_TLS_TLS_FAILURE_H
 #define WEFT_IO_TLS_TLS_FAILURE_H
 
-#include <stdbool.h>
-
 /* `error` is from ERR_peek_error(), and `verify_result` from SSL_get_verify_result(). Static, never NULL. */
 const char *tls_failure_text(unsigned long error, long verify_result);
 /* Whether that error of a handshake means that the peer's bytes were not TLS. */

@@ -184,7 +184,7 @@ static bool add_match(void *context, struct json_node node, struct json_location
     return call->found.failed ? json_fail_memory(call) : json_charge(call, sizeof match);
 }
 
-static bool list_matches(struct json_call *call, __typeof__(json_path_evaluate) *evaluate)
+static bool list_matches(struct json_call *call, typeof(json_path_evaluate) *evaluate)
 {
     buffer_clear(&call->found);
     if (!call->error && !evaluate(&call->path, call->root.node, add_match, call)) fail_path(call);

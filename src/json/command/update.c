@@ -3,6 +3,7 @@
 #include "json/command/call.h"
 
 #include <math.h>
+#include <stdckdint.h>
 
 #include "base/mutant.h"
 
@@ -45,8 +46,8 @@ struct arithmetic {
 static bool power_overflows(__int128 base, __int128 exponent, __int128 *result)
 {
     for (*result = 1; exponent; exponent >>= 1) {
-        if (exponent & 1 && __builtin_mul_overflow(*result, base, result)) return true;
-        if (exponent > 1 && __builtin_mul_overflow(base, base, &base)) return true;
+        if (exponent & 1 && ckd_mul(result, *result, base)) return true;
+        if (exponent > 1 && ckd_mul(&base, base, base)) return true;
     }
     return false;
 }
@@ -86,8 +87,8 @@ static struct json_number calculate(struct json_call *call, struct json_number a
     /* Signed operands give a signed result, which every client can read. */
     const __int128 most = a.integer > INT64_MAX || b.integer > INT64_MAX ? UINT64_MAX : INT64_MAX;
     __int128 result;
-    const bool overflows = sign == '+'   ? __builtin_add_overflow(a.integer, b.integer, &result)
-                           : sign == '*' ? __builtin_mul_overflow(a.integer, b.integer, &result)
+    const bool overflows = sign == '+'   ? ckd_add(&result, a.integer, b.integer)
+                           : sign == '*' ? ckd_mul(&result, a.integer, b.integer)
                                          : power_overflows(a.integer, b.integer, &result);
     if (!overflows && result >= INT64_MIN && result <= most)
         return (struct json_number){result, result < 0 ? (double)(int64_t)result : (double)(uint64_t)result,

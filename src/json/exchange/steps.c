@@ -9,7 +9,7 @@
 #include "json/mutate.h"
 #include "store/replay/tell.h"
 
-_Static_assert(TELL_DEPTH_MAX >= JSON_DEPTH_MAX, "a place holds any location");
+static_assert(TELL_DEPTH_MAX >= JSON_DEPTH_MAX, "a place holds any location");
 
 /* To what follows the value that the place is at or inside of, on this level. */
 static void skip(struct tell_place *place, uint32_t depth)

@@ -26,7 +26,7 @@ struct json_path {
     struct path_regexes *regexes;
     char *spare;
     size_t spare_bytes;
-    _Alignas(16) char room[768];
+    alignas(16) char room[768];
 };
 
 /* json_path_free() is needed after success, and harmless after failure. `is_legacy` is set in either case. */

@@ -151,7 +151,7 @@ static bool walk_children(const struct walk *walk, const struct path_step *step,
 {
     struct json_iter iter;
     struct json_child child;
-    __typeof__(path_test) *const test = walk->run->path->is_of_valkey ? path_test_as_valkey : path_test;
+    typeof(path_test) *const test = walk->run->path->is_of_valkey ? path_test_as_valkey : path_test;
     if (filter && walk->run->path->is_of_valkey && json_node_kind(node) != JSON_ARRAY)
         return !test(walk->run, filter, node) || walk_from(walk, step, node, depth);
     if (node.group && !path_spend(walk->run, SEEK_WORK)) return false;

@@ -228,7 +228,7 @@ static bool convert_all(struct converter *c)
 
 bool archive_job_convert(struct archive_job *job)
 {
-    struct converter *c = aligned_alloc(_Alignof(struct converter), sizeof *c);
+    struct converter *c = aligned_alloc(alignof(struct converter), sizeof *c);
     if (!c) return archive_job_fail(job, "out of memory");
     memset(c, 0, sizeof *c);
     c->job = job;

@@ -9,7 +9,7 @@
 
 #define FLUSH_SLICE 16 /* partitions */
 
-_Static_assert(sizeof(struct barrier_record) <= LOAD_DETAIL_MAX, "it is the detail of a load record");
+static_assert(sizeof(struct barrier_record) <= LOAD_DETAIL_MAX, "it is the detail of a load record");
 
 static void fail_attempt(struct loader_member *member, uint64_t id, enum barrier_cause cause)
 {

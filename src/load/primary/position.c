@@ -3,7 +3,7 @@
 
 #define FIXED_BYTES  (23 + NODE_ID_LEN)
 #define IS_OF_VALKEY 0x80U /* beside the condition */
-_Static_assert(FIXED_BYTES + CONFIG_HOST_MAX <= LOAD_DETAIL_MAX, "a position fits into a record");
+static_assert(FIXED_BYTES + CONFIG_HOST_MAX <= LOAD_DETAIL_MAX, "a position fits into a record");
 
 static void put(uint8_t **at, uint64_t number, unsigned bytes)
 {

@@ -77,7 +77,7 @@ static void free_partition(struct state *state, unsigned p)
 static bool add_partition(struct merge *merge, struct state *state, unsigned p)
 {
     const struct merge_options *options = &merge->options;
-    struct partition *partition = aligned_alloc(_Alignof(struct partition), sizeof *partition);
+    struct partition *partition = aligned_alloc(alignof(struct partition), sizeof *partition);
     if (!partition ||
         !partition_init(partition, (uint16_t)p, options->databases, options->memory, options->limit_bytes)) {
         free(partition);
@@ -120,7 +120,7 @@ static void end_replay(struct merge *merge)
 
 struct merge *merge_create(const struct merge_options *options, int64_t now_ms)
 {
-    struct merge *merge = aligned_alloc(_Alignof(struct merge), sizeof *merge);
+    struct merge *merge = aligned_alloc(alignof(struct merge), sizeof *merge);
     if (!merge) return NULL;
     memset(merge, 0, sizeof *merge);
     merge->options = *options;

@@ -171,7 +171,7 @@ bool reload_from_files(struct command_context *ctx, char reason[LOG_REASON_MAX])
     if (load_is_under_way(node)) return fail(reason, "the node is still loading its data");
     if (load_state_access(node) != LOAD_ACCESS_ALL) return fail(reason, LOAD_INCOMPLETE);
     if (persist_logs(ctx->config) && !sync_wal(ctx->shard, node->log, reason)) return false;
-    struct reload *r = aligned_alloc(_Alignof(struct reload), sizeof *r);
+    struct reload *r = aligned_alloc(alignof(struct reload), sizeof *r);
     if (!r) return fail(reason, "out of memory");
     memset(r, 0, sizeof *r);
     r->ctx = ctx;

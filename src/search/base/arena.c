@@ -1,6 +1,7 @@
 /* See arena.h. */
 #include "search/base/arena.h"
 
+#include <stdckdint.h>
 #include <stdlib.h>
 
 #include "base/check.h"
@@ -12,7 +13,7 @@
 
 struct search_block {
     struct search_block *next;
-    _Alignas(ALIGNMENT) char bytes[];
+    alignas(ALIGNMENT) char bytes[];
 };
 
 bool search_charge(struct search_arena *arena, size_t bytes)
@@ -63,7 +64,7 @@ static char *take(struct search_arena *arena, size_t len)
 void *search_alloc(struct search_arena *arena, size_t count, size_t size)
 {
     size_t len;
-    if (__builtin_mul_overflow(count, size, &len) || len > SIZE_MAX / 2) return NULL;
+    if (ckd_mul(&len, count, size) || len > SIZE_MAX / 2) return NULL;
     char *bytes = take(arena, len ? (len + ALIGNMENT - 1) & ~(size_t)(ALIGNMENT - 1) : ALIGNMENT);
     return bytes ? memset(bytes, 0, len) : NULL;
 }

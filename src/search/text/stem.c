@@ -16,7 +16,7 @@ static const char *const languages[] = {
     "irish",   "italian", "lithuanian", "nepali",  "norwegian", "portuguese", "romanian",
     "russian", "serbian", "spanish",    "swedish", "tamil",     "turkish",    "yiddish",
 };
-_Static_assert(ARRAY_LEN(languages) <= STEM_LANGUAGES_MAX, "each language has a place in struct stemmers");
+static_assert(ARRAY_LEN(languages) <= STEM_LANGUAGES_MAX, "each language has a place in struct stemmers");
 
 bool stem_find_language(struct slice name, uint8_t *language)
 {

@@ -4,7 +4,7 @@
 #include "base/check.h"
 #include "search/vector/internal.h"
 
-_Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "elements are copied without swapping bytes");
+static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "elements are copied without swapping bytes");
 
 static size_t element_bytes(struct vector_shape shape)
 {

@@ -8,8 +8,6 @@
 #ifndef WEFT_SHARD_CLIENTS_GATHER_H
 #define WEFT_SHARD_CLIENTS_GATHER_H
 
-#include <stdbool.h>
-
 #include "shard/clients/gather_policy.h"
 
 struct shard;

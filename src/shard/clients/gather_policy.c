@@ -1,8 +1,6 @@
 /* See gather_policy.h. */
 #include "shard/clients/gather_policy.h"
 
-#include <stdbool.h>
-
 /* Thousandths of a shard's time. */
 #define SATURATED      750
 #define CALM           450

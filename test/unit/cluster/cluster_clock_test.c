@@ -44,7 +44,7 @@ static int64_t step(struct fixture *f, int64_t after_us, int64_t pause_us)
 static int set_up(void **state)
 {
     static const struct io_ops ops = {.monotonic_us = monotonic_us, .realtime_us = realtime_us};
-    struct fixture *f = aligned_alloc(_Alignof(struct fixture), sizeof *f);
+    struct fixture *f = aligned_alloc(alignof(struct fixture), sizeof *f);
     if (!f) return -1;
     memset(f, 0, sizeof *f);
     f->io.ops = &ops;

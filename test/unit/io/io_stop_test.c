@@ -55,7 +55,7 @@ static void close_ends_a_send_that_the_kernel_retries(void **state)
 }
 
 /* The child: listens, tells its port, and waits to be killed. */
-static _Noreturn void listen_until_killed(const char *path, int to_parent)
+[[noreturn]] static void listen_until_killed(const char *path, int to_parent)
 {
     struct suite *s = suite_create(backend, 1);
     struct door tcp, local = {.kind = USER_DOOR};

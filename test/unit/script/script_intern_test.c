@@ -70,7 +70,7 @@ static void the_library_has_the_expected_layout(void **state)
 }
 
 struct region {
-    _Alignas(16) char bytes[16384];
+    alignas(16) char bytes[16384];
     size_t used;
 };
 

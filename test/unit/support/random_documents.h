@@ -2,7 +2,6 @@
 #ifndef WEFT_TEST_RANDOM_DOCUMENTS_H
 #define WEFT_TEST_RANDOM_DOCUMENTS_H
 
-#include <stdbool.h>
 #include <stdio.h>
 
 #include "base/prng.h"

@@ -19,9 +19,9 @@ enum lease_timeout_us {
     STEADY_US = 5000000,          /* ... for this long, before its priority counts */
 };
 
-_Static_assert(SERVE_US / 95 * 105 < LEASE_US, "invariant 1");
-_Static_assert(CAMPAIGN_US / 95 * 105 < VOTE_LAPSE_US, "invariant 3");
-_Static_assert(2 * CAMPAIGN_US / 100 * 105 < LEASE_US, "invariant 4");
+static_assert(SERVE_US / 95 * 105 < LEASE_US, "invariant 1");
+static_assert(CAMPAIGN_US / 95 * 105 < VOTE_LAPSE_US, "invariant 3");
+static_assert(2 * CAMPAIGN_US / 100 * 105 < LEASE_US, "invariant 4");
 
 #define TERM_ORIGIN_BITS 24
 #define TERM_ORIGIN_MASK ((UINT64_C(1) << TERM_ORIGIN_BITS) - 1)

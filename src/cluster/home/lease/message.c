@@ -4,7 +4,7 @@
 #define FIELDS     (sizeof(struct lease_message) / sizeof(uint64_t))
 #define NUMBER_END (UINT64_C(1) << 62) /* of terms and stamps, so that no sum overflows */
 
-_Static_assert(VARINT_MAX *FIELDS <= LEASE_MESSAGE_MAX, "a message fits");
+static_assert(VARINT_MAX * FIELDS <= LEASE_MESSAGE_MAX, "a message fits");
 
 size_t lease_message_encode(const struct lease_message *message, uint8_t out[LEASE_MESSAGE_MAX])
 {

@@ -27,7 +27,6 @@
 #ifndef WEFT_CLUSTER_PLACEMENT_RULES_HOLDING_H
 #define WEFT_CLUSTER_PLACEMENT_RULES_HOLDING_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* The first four are sent in reports. */

@@ -1,6 +1,8 @@
 /* Short changes from other nodes, where they replace only what their senders had seen. See shortcut.h. */
 #include "crdt/partition/shortcut/shortcut.h"
 
+#include <stdckdint.h>
+
 #include "base/mutant.h"
 #include "store/mutate/mutate_list.h"
 
@@ -45,8 +47,7 @@ static enum outcome apply_add(struct crdt *crdt, struct entry *entry, const stru
     const int64_t delta = (int64_t)(change->total - sum.total);
     const bool fits = short_sum_fits(key, &sum, change->total);
     const struct slice meta = fits ? key->meta : short_replace_sum(key, &sum, change, bytes);
-    if (!meta.len || !entry_integer(entry, &value) || __builtin_add_overflow(value, delta, &value))
-        return DECLINED;
+    if (!meta.len || !entry_integer(entry, &value) || ckd_add(&value, value, delta)) return DECLINED;
     if (mutate_string_add(entry, delta, value) != VALUE_OK) return OUT_OF_MEMORY;
     if (!fits) return outcome_of(entry_set_meta(entry, meta));
     short_overwrite_sum(item_meta(entry->item), &sum, change);
