@@ -59,10 +59,12 @@ TABLE = os.path.join(ROOT, "src/command/table")
 PAGE = os.path.join(ROOT, "docs/reference/compatibility.md")
 
 # In the bit order of the enums in src/command/table.h.
-FLAGS = ("write readonly denyoom admin pubsub noscript blocking loading stale skip_monitor skip_slowlog "
-         "asking fast no_auth no_mandatory_keys no_async_loading no_multi movablekeys allow_busy "
-         "may_replicate protected unqueued runs_queue ends_watch unpaused looks touches subscriber "
-         "copies unmerged claims searches").split()
+SHOWN_FLAGS = ("write readonly denyoom admin pubsub noscript blocking loading stale skip_monitor skip_slowlog "
+               "asking fast no_auth no_mandatory_keys no_async_loading no_multi movablekeys allow_busy").split()
+HIDDEN_FLAGS = ("may_replicate protected unqueued runs_queue ends_watch unpaused looks touches subscriber "
+                "copies unmerged claims searches").split()
+HIDDEN_FIRST = 32
+FLAGS = SHOWN_FLAGS + [None] * (HIDDEN_FIRST - len(SHOWN_FLAGS)) + HIDDEN_FLAGS
 CATEGORIES = ("keyspace read write set sortedset list hash string bitmap hyperloglog geo stream pubsub admin "
               "fast slow blocking dangerous connection transaction scripting json bloom search").split()
 KEY_FLAGS = "RO RW OW RM access update insert delete not_key incomplete variable_flags".split()
@@ -392,13 +394,14 @@ def shared_numbers():
     """What table.h and table_data.h say too."""
     yield from (("COMMAND_HASH_BUCKETS", HASH_BUCKETS), ("COMMAND_HASH_SLOTS", HASH_SLOTS),
                 ("COMMAND_COUNT_MAX", COUNT_MAX), ("COMMAND_NAME_LEN_MAX", NAME_LEN_MAX),
-                ("COMMAND_KEY_RANGES_MAX", RANGES_MAX), ("COMMAND_FLAG_COUNT", len(FLAGS)),
-                ("COMMAND_HIDDEN_FIRST", FLAGS.index("may_replicate")),
+                ("COMMAND_KEY_RANGES_MAX", RANGES_MAX), ("COMMAND_SHOWN_COUNT", len(SHOWN_FLAGS)),
+                ("COMMAND_HIDDEN_FIRST", HIDDEN_FIRST),
                 ("COMMAND_CATEGORY_COUNT", len(CATEGORIES)), ("COMMAND_KEY_FLAG_COUNT", len(KEY_FLAGS)))
     enums = (("COMMAND_", FLAGS), ("COMMAND_CATEGORY_", CATEGORIES), ("COMMAND_KEY_", KEY_FLAGS))
     for prefix, names in enums:
         for bit, name in enumerate(names):
-            yield prefix + {"movablekeys": "MOVABLE_KEYS"}.get(name, name.upper()), f"1u << {bit}"
+            if name:
+                yield prefix + {"movablekeys": "MOVABLE_KEYS"}.get(name, name.upper()), f"1ULL << {bit}"
 
 
 def write_table(groups):

@@ -132,7 +132,7 @@ static void reply_info(struct reply *reply, const struct command *row)
     reply_array(reply, 10);
     reply_bulk(reply, row->full_name, row->full_name_len);
     reply_integer(reply, row->arity);
-    reply_flag_set(reply, row->flags & ((1u << COMMAND_HIDDEN_FIRST) - 1), command_flag_name);
+    reply_flag_set(reply, (uint32_t)row->flags, command_flag_name);
     reply_integer(reply, row->key_first);
     reply_integer(reply, row->key_last);
     reply_integer(reply, row->key_step);

@@ -8,7 +8,7 @@
 #include "base/check.h"
 
 _Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "name words are computed for little-endian loads");
-_Static_assert(offsetof(struct command, full_name) == 64, "dispatch fields fill the first cache line");
+_Static_assert(offsetof(struct command, name) == 64, "dispatch fields fill the first cache line");
 
 struct words {
     uint64_t word[3];
@@ -128,40 +128,13 @@ uint16_t command_count(void)
 const char *command_flag_name(unsigned bit)
 {
     static const char *const names[] = {
-        "write",
-        "readonly",
-        "denyoom",
-        "admin",
-        "pubsub",
-        "noscript",
-        "blocking",
-        "loading",
-        "stale",
-        "skip_monitor",
-        "skip_slowlog",
-        "asking",
-        "fast",
-        "no_auth",
-        "no_mandatory_keys",
-        "no_async_loading",
-        "no_multi",
-        "movablekeys",
-        "allow_busy",
-        "may_replicate",
-        "protected",
-        "unqueued",
-        "runs_queue",
-        "ends_watch",
-        "unpaused",
-        "looks",
-        "touches",
-        "subscriber",
-        "copies",
-        "unmerged",
-        "claims",
-        "searches",
+        "write",    "readonly",     "denyoom",           "admin",
+        "pubsub",   "noscript",     "blocking",          "loading",
+        "stale",    "skip_monitor", "skip_slowlog",      "asking",
+        "fast",     "no_auth",      "no_mandatory_keys", "no_async_loading",
+        "no_multi", "movablekeys",  "allow_busy",
     };
-    _Static_assert(ARRAY_LEN(names) == COMMAND_FLAG_COUNT, "one name per flag");
+    _Static_assert(ARRAY_LEN(names) == COMMAND_SHOWN_COUNT, "one name per flag");
     CHECK(bit < ARRAY_LEN(names));
     return names[bit];
 }

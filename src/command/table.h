@@ -27,44 +27,45 @@ typedef void command_handler(struct command_context *ctx);
 #define COMMAND_NAME_LEN_MAX   24 /* of one word; "container|sub" fits twice that plus one */
 #define COMMAND_KEY_RANGES_MAX 4
 
-/* Command flags. Bit order is the order in COMMAND INFO; those from COMMAND_HIDDEN_FIRST on are not shown
- * there. */
-enum command_flag {
-    COMMAND_WRITE = 1u << 0,
-    COMMAND_READONLY = 1u << 1,
-    COMMAND_DENYOOM = 1u << 2, /* refused when over maxmemory and nothing can be evicted */
-    COMMAND_ADMIN = 1u << 3,
-    COMMAND_PUBSUB = 1u << 4,
-    COMMAND_NOSCRIPT = 1u << 5,
-    COMMAND_BLOCKING = 1u << 6,
-    COMMAND_LOADING = 1u << 7, /* allowed while the data is being loaded */
-    COMMAND_STALE = 1u << 8,
-    COMMAND_SKIP_MONITOR = 1u << 9,
-    COMMAND_SKIP_SLOWLOG = 1u << 10,
-    COMMAND_ASKING = 1u << 11,
-    COMMAND_FAST = 1u << 12,
-    COMMAND_NO_AUTH = 1u << 13, /* allowed before AUTH */
-    COMMAND_NO_MANDATORY_KEYS = 1u << 14,
-    COMMAND_NO_ASYNC_LOADING = 1u << 15,
-    COMMAND_NO_MULTI = 1u << 16,      /* refused inside MULTI */
-    COMMAND_MOVABLE_KEYS = 1u << 17,  /* key_first/last/step do not tell all keys: use command_keys() */
-    COMMAND_ALLOW_BUSY = 1u << 18,    /* allowed while a script runs for too long */
-    COMMAND_MAY_REPLICATE = 1u << 19, /* not a write, yet held back by CLIENT PAUSE WRITE */
-    COMMAND_PROTECTED = 1u << 20,     /* needs an enable-... directive, else local clients only */
-    COMMAND_UNQUEUED = 1u << 21,      /* runs at once inside MULTI */
-    COMMAND_RUNS_QUEUE = 1u << 22,    /* runs what was queued: needs what all those need */
-    COMMAND_ENDS_WATCH = 1u << 23,    /* gives up the watched keys: needs their partitions */
-    COMMAND_UNPAUSED = 1u << 24,      /* CLIENT PAUSE does not hold it back */
-    COMMAND_LOOKS = 1u << 25,         /* looks at keys without using them: eviction does not see it */
-    COMMAND_TOUCHES = 1u << 26,       /* uses them, also for a client in CLIENT NO-TOUCH mode */
-    COMMAND_SUBSCRIBER = 1u << 27,    /* all that a RESP2 client who listens may say */
-    COMMAND_COPIES = 1u << 28,        /* it may need far more memory than its request: shard/headroom.h */
-    COMMAND_UNMERGED = 1u << 29,      /* refused while other nodes take writes, too */
-    COMMAND_CLAIMS = 1u << 30,        /* gives something to one client only, which holds on one node only */
-    COMMAND_SEARCHES = 1u << 31,      /* reads the keys of all nodes by an index, perhaps in several steps */
+/* Command flags. The lower half has those that COMMAND INFO shows, in its order. The upper half, from
+ * COMMAND_HIDDEN_FIRST on, has those that only the server sees. */
+enum command_flag : uint64_t {
+    COMMAND_WRITE = 1ULL << 0,
+    COMMAND_READONLY = 1ULL << 1,
+    COMMAND_DENYOOM = 1ULL << 2, /* refused when over maxmemory and nothing can be evicted */
+    COMMAND_ADMIN = 1ULL << 3,
+    COMMAND_PUBSUB = 1ULL << 4,
+    COMMAND_NOSCRIPT = 1ULL << 5,
+    COMMAND_BLOCKING = 1ULL << 6,
+    COMMAND_LOADING = 1ULL << 7, /* allowed while the data is being loaded */
+    COMMAND_STALE = 1ULL << 8,
+    COMMAND_SKIP_MONITOR = 1ULL << 9,
+    COMMAND_SKIP_SLOWLOG = 1ULL << 10,
+    COMMAND_ASKING = 1ULL << 11,
+    COMMAND_FAST = 1ULL << 12,
+    COMMAND_NO_AUTH = 1ULL << 13, /* allowed before AUTH */
+    COMMAND_NO_MANDATORY_KEYS = 1ULL << 14,
+    COMMAND_NO_ASYNC_LOADING = 1ULL << 15,
+    COMMAND_NO_MULTI = 1ULL << 16,     /* refused inside MULTI */
+    COMMAND_MOVABLE_KEYS = 1ULL << 17, /* key_first/last/step do not tell all keys: use command_keys() */
+    COMMAND_ALLOW_BUSY = 1ULL << 18,   /* allowed while a script runs for too long */
+
+    COMMAND_MAY_REPLICATE = 1ULL << 32, /* not a write, yet held back by CLIENT PAUSE WRITE */
+    COMMAND_PROTECTED = 1ULL << 33,     /* needs an enable-... directive, else local clients only */
+    COMMAND_UNQUEUED = 1ULL << 34,      /* runs at once inside MULTI */
+    COMMAND_RUNS_QUEUE = 1ULL << 35,    /* runs what was queued: needs what all those need */
+    COMMAND_ENDS_WATCH = 1ULL << 36,    /* gives up the watched keys: needs their partitions */
+    COMMAND_UNPAUSED = 1ULL << 37,      /* CLIENT PAUSE does not hold it back */
+    COMMAND_LOOKS = 1ULL << 38,         /* looks at keys without using them: eviction does not see it */
+    COMMAND_TOUCHES = 1ULL << 39,       /* uses them, also for a client in CLIENT NO-TOUCH mode */
+    COMMAND_SUBSCRIBER = 1ULL << 40,    /* all that a RESP2 client who listens may say */
+    COMMAND_COPIES = 1ULL << 41,        /* it may need far more memory than its request: shard/headroom.h */
+    COMMAND_UNMERGED = 1ULL << 42,      /* refused while other nodes take writes, too */
+    COMMAND_CLAIMS = 1ULL << 43,        /* gives something to one client only, which holds on one node only */
+    COMMAND_SEARCHES = 1ULL << 44, /* reads the keys of all nodes by an index, perhaps in several steps */
 };
-#define COMMAND_FLAG_COUNT   32
-#define COMMAND_HIDDEN_FIRST 19
+#define COMMAND_SHOWN_COUNT  19
+#define COMMAND_HIDDEN_FIRST 32
 
 /* ACL categories, in the order of ACL CAT; a command's set has the implied ones (write, read, fast, slow
  * ...). */
@@ -198,7 +199,7 @@ struct command_doc {
 struct command {
     uint64_t name_words[3];   /* the name as command_lookup() compares it */
     command_handler *handler; /* NULL: status is not SUPPORTED, or a container that needs a subcommand */
-    uint32_t flags;           /* enum command_flag */
+    uint64_t flags;           /* enum command_flag */
     uint32_t categories;      /* enum command_category */
     int16_t arity;            /* argc with the name (and the container); negative: at least that many */
     uint16_t id;              /* dense, 0 .. command_count() - 1; not stable between builds */
@@ -259,7 +260,7 @@ static inline bool command_accepts(const struct command *command, const struct s
     return command_arity_fits(command, argc) || command_extends_arity(command, argv, argc);
 }
 
-/* Names of single bits, by bit number; category names without '@'. */
+/* Names of single bits, by bit number: the flags that are shown, and categories without '@'. */
 const char *command_flag_name(unsigned bit);
 const char *command_key_flag_name(unsigned bit);
 const char *command_category_name(unsigned bit);

@@ -90,7 +90,7 @@ const char *loader_gate_refuse(const struct shard *shard, const struct session *
 }
 
 /* A script that is running when a load begins goes on: the flush waits for its locks. */
-const char *loader_gate_refuse_flags(const struct shard *shard, uint32_t flags)
+const char *loader_gate_refuse_flags(const struct shard *shard, uint64_t flags)
 {
     return flags & COMMAND_WRITE && load_state_access(shard_node(shard)) == LOAD_ACCESS_READS ? IS_FOLLOWING
                                                                                               : NULL;

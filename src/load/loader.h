@@ -234,7 +234,7 @@ void loader_gate_begin(struct shard *shard);
 void loader_gate_end(struct shard *shard);
 const char *loader_gate_refuse(const struct shard *shard, const struct session *session,
                                const struct command *command);
-const char *loader_gate_refuse_flags(const struct shard *shard, uint32_t flags);
+const char *loader_gate_refuse_flags(const struct shard *shard, uint64_t flags);
 bool loader_gate_may_evict(const struct shard *shard, const struct partition *partition);
 
 #endif

@@ -201,7 +201,7 @@ void cmd_client_reply(struct command_context *ctx)
 {
     struct session *s = ctx->session;
     if (command_arg_is(ctx, 2, "ON")) {
-        s->flags &= ~(uint32_t)(SESSION_REPLY_OFF | SESSION_REPLY_SKIP | SESSION_REPLY_SKIP_NEXT);
+        s->flags &= ~(SESSION_REPLY_OFF | SESSION_REPLY_SKIP | SESSION_REPLY_SKIP_NEXT);
         reply_ok(ctx->reply);
     } else if (command_arg_is(ctx, 2, "OFF")) {
         s->flags |= SESSION_REPLY_OFF;

@@ -50,8 +50,8 @@ void session_reset(struct command_context *ctx)
     session_multi_reset(s);
     session_unwatch(s);
     fieldsets_clear(&s->fieldsets);
-    s->flags &= ~(uint32_t)(SESSION_REPLY_OFF | SESSION_REPLY_SKIP_NEXT | SESSION_MONITOR | SESSION_NO_EVICT |
-                            SESSION_NO_TOUCH);
+    s->flags &= ~(SESSION_REPLY_OFF | SESSION_REPLY_SKIP_NEXT | SESSION_MONITOR | SESSION_NO_EVICT |
+                  SESSION_NO_TOUCH);
     s->is_readonly = false;
     session_greet(s);
     if (!MUTANT(reset_keeps_db)) s->db = 0;

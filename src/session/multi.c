@@ -22,7 +22,7 @@ struct slice *session_copy_arguments(const struct slice *argv, int argc, uint64_
     return copy;
 }
 
-bool session_queue(struct session *s, const struct command *command, uint32_t flags, const struct slice *argv,
+bool session_queue(struct session *s, const struct command *command, uint64_t flags, const struct slice *argv,
                    int argc)
 {
     struct session_multi *multi = &s->multi;

@@ -29,44 +29,44 @@
 #include "session/tracking.h"
 #include "session/waits.h"
 
-enum session_flag {
-    SESSION_AUTHENTICATED = 1 << 0,
-    SESSION_CLOSE_AFTER_REPLY = 1 << 1,
-    SESSION_CLOSING = 1 << 2, /* io_close was called or the peer is gone */
-    SESSION_CLOSED = 1 << 3,  /* IO_CLOSED came: freed as soon as it is quiet */
-    SESSION_MONITOR = 1 << 4,
-    SESSION_NO_EVICT = 1 << 5,
-    SESSION_NO_TOUCH = 1 << 6,
-    SESSION_REPLY_OFF = 1 << 7,
-    SESSION_REPLY_SKIP = 1 << 8,      /* the command that runs now is not answered */
-    SESSION_REPLY_SKIP_NEXT = 1 << 9, /* CLIENT REPLY SKIP */
-    SESSION_UNIX = 1 << 10,
-    SESSION_READY = 1 << 11,        /* in its shard's ready list */
-    SESSION_OUTPUT = 1 << 12,       /* in its shard's output list */
-    SESSION_MOVING = 1 << 13,       /* on its way to another shard */
-    SESSION_PEER_END = 1 << 14,     /* the peer sends no more; see shard/clients/departure.c */
-    SESSION_MONITOR_SOON = 1 << 15, /* MONITOR is not answered yet */
-    SESSION_RESHARDS = 1 << 16,     /* its CONFIG SET shards is under way and not answered yet */
-    SESSION_WAITED = 1 << 18,       /* the command at the head of its input has a waiter */
-    SESSION_MUTE = 1 << 17,         /* the peer is gone: what it sent still runs, and nobody is answered */
-    SESSION_LISTENS = 1 << 19,      /* has subscriptions */
-    SESSION_RESTRICTED = 1 << 20,   /* its user may not everything */
-    SESSION_GUEST = 1 << 21,        /* let in without login, as long as nobody needs a password */
-    SESSION_BEHIND = 1 << 22,       /* its script or transaction goes on with the rights that it began with */
-    SESSION_MASTER = 1 << 23,       /* runs what this node's master sends (replication/replica/replica.h) */
-    SESSION_FOLLOWER = 1 << 24,     /* has asked for PSYNC or SYNC (replication/primary/followers.h) */
-    SESSION_CONSOLE = 1 << 25,      /* came by the HTTP port (shard/clients/console.h) */
-    SESSION_TRACED = 1 << 26,       /* `trace_parent` is for its next command */
-    SESSION_DISMISSED = 1 << 27,    /* it begins no more commands (shard/clients/dismissal.c) */
-    SESSION_PROXY = 1 << 28,  /* has no socket: it runs commands for a client of another node (relay.h) */
-    SESSION_OWED = 1 << 29,   /* its output is held until other nodes' replies have been inserted */
-    SESSION_PARKED = 1 << 30, /* the command at the head of its input runs on another node */
+enum session_flag : uint64_t {
+    SESSION_AUTHENTICATED = 1ULL << 0,
+    SESSION_CLOSE_AFTER_REPLY = 1ULL << 1,
+    SESSION_CLOSING = 1ULL << 2, /* io_close was called or the peer is gone */
+    SESSION_CLOSED = 1ULL << 3,  /* IO_CLOSED came: freed as soon as it is quiet */
+    SESSION_MONITOR = 1ULL << 4,
+    SESSION_NO_EVICT = 1ULL << 5,
+    SESSION_NO_TOUCH = 1ULL << 6,
+    SESSION_REPLY_OFF = 1ULL << 7,
+    SESSION_REPLY_SKIP = 1ULL << 8,      /* the command that runs now is not answered */
+    SESSION_REPLY_SKIP_NEXT = 1ULL << 9, /* CLIENT REPLY SKIP */
+    SESSION_UNIX = 1ULL << 10,
+    SESSION_READY = 1ULL << 11,        /* in its shard's ready list */
+    SESSION_OUTPUT = 1ULL << 12,       /* in its shard's output list */
+    SESSION_MOVING = 1ULL << 13,       /* on its way to another shard */
+    SESSION_PEER_END = 1ULL << 14,     /* the peer sends no more; see shard/clients/departure.c */
+    SESSION_MONITOR_SOON = 1ULL << 15, /* MONITOR is not answered yet */
+    SESSION_RESHARDS = 1ULL << 16,     /* its CONFIG SET shards is under way and not answered yet */
+    SESSION_WAITED = 1ULL << 18,       /* the command at the head of its input has a waiter */
+    SESSION_MUTE = 1ULL << 17,         /* the peer is gone: what it sent still runs, and nobody is answered */
+    SESSION_LISTENS = 1ULL << 19,      /* has subscriptions */
+    SESSION_RESTRICTED = 1ULL << 20,   /* its user may not everything */
+    SESSION_GUEST = 1ULL << 21,        /* let in without login, as long as nobody needs a password */
+    SESSION_BEHIND = 1ULL << 22,    /* its script or transaction goes on with the rights that it began with */
+    SESSION_MASTER = 1ULL << 23,    /* runs what this node's master sends (replication/replica/replica.h) */
+    SESSION_FOLLOWER = 1ULL << 24,  /* has asked for PSYNC or SYNC (replication/primary/followers.h) */
+    SESSION_CONSOLE = 1ULL << 25,   /* came by the HTTP port (shard/clients/console.h) */
+    SESSION_TRACED = 1ULL << 26,    /* `trace_parent` is for its next command */
+    SESSION_DISMISSED = 1ULL << 27, /* it begins no more commands (shard/clients/dismissal.c) */
+    SESSION_PROXY = 1ULL << 28,  /* has no socket: it runs commands for a client of another node (relay.h) */
+    SESSION_OWED = 1ULL << 29,   /* its output is held until other nodes' replies have been inserted */
+    SESSION_PARKED = 1ULL << 30, /* the command at the head of its input runs on another node */
+    SESSION_PINNED = 1ULL << 31, /* it stays on shard 0, and takes no fast path */
 };
 
 /* What the node is to a client, by the port that it has come in by (cluster/sentinel/sentinel.h). */
 enum session_role { SESSION_OF_SERVER, SESSION_OF_SENTINEL, SESSION_OF_REPLICA };
 
-#define SESSION_PINNED        (UINT32_C(1) << 31) /* a flag: it stays on shard 0, and takes no fast path */
 #define SESSION_IGNORES_INPUT (SESSION_CLOSING | SESSION_CLOSE_AFTER_REPLY | SESSION_MUTE)
 /* Flags that change neither how a command runs nor how it is answered. */
 #define SESSION_NEUTRAL (SESSION_READY | SESSION_OUTPUT | SESSION_UNIX | SESSION_NO_EVICT | SESSION_GUEST)
@@ -99,8 +99,8 @@ struct session_multi {
     struct session_queued *items;
     uint32_t count, capacity;
     uint64_t bytes;            /* of memory, accounted */
-    unsigned any_flags;        /* union of the commands' flags */
-    unsigned lacked_flags;     /* ... and of those that they do not have */
+    uint64_t any_flags;        /* union of the commands' flags */
+    uint64_t lacked_flags;     /* ... and of those that they do not have */
     bool dirty;                /* a command was refused while queueing: EXECABORT */
     bool is_decided;           /* another node has run a part, so nothing may refuse the rest */
     bool running;              /* EXEC has begun; it may wait for other shards */
@@ -176,7 +176,7 @@ struct session {
     struct session *wait_next, **wait_link;       /* the list that it waits in, and who points to it there */
     struct session *monitor_next, **monitor_link; /* ... and for its shard's monitors */
     /* execution */
-    uint32_t flags;
+    uint64_t flags;
     uint8_t block; /* enum session_block */
     uint8_t phase; /* enum session_phase */
     uint8_t db;
@@ -330,7 +330,7 @@ uint64_t session_memory(const struct session *session);
 /* In one piece, malloc'ed, *bytes long. NULL: no memory. */
 struct slice *session_copy_arguments(const struct slice *argv, int argc, uint64_t *bytes);
 /* `flags`: the command's, or for a script those that follow from its own. */
-bool session_queue(struct session *session, const struct command *command, uint32_t flags,
+bool session_queue(struct session *session, const struct command *command, uint64_t flags,
                    const struct slice *argv, int argc);
 /* A queued command has run on another node: EXEC only repeats its reply. False: no memory. */
 bool session_answer_queued(struct session *session, uint32_t index, struct slice reply);

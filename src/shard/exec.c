@@ -237,7 +237,7 @@ bool exec_run(struct shard *shard, struct session *session, const struct slice *
         if (refused(shard, session, reply, argv, argc)) {
             tell(shard, session, reply, argv);
             if (silent) reply_truncate(reply, multi->reply_start);
-            session->flags &= ~(uint32_t)SESSION_REPLY_SKIP;
+            session->flags &= ~SESSION_REPLY_SKIP;
             count_exec(shard, session, argv, argc);
             end(shard, session);
             return true;
@@ -267,7 +267,7 @@ bool exec_run(struct shard *shard, struct session *session, const struct slice *
     tell(shard, session, reply, argv);
     set_time(shard, turn_us);
     if (silent) reply_truncate(reply, multi->reply_start);
-    session->flags &= ~(uint32_t)SESSION_REPLY_SKIP;
+    session->flags &= ~SESSION_REPLY_SKIP;
     count_exec(shard, session, argv, argc);
     session->commands++;
     end(shard, session);

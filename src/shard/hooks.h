@@ -48,7 +48,7 @@ enum service_forward hooks_forward(struct shard *shard, struct session *session,
 const char *hooks_refuse(const struct shard *shard, const struct session *session,
                          const struct command *command);
 bool hooks_delay(const struct shard *shard, const struct session *session, const struct command *command);
-const char *hooks_refuse_flags(const struct shard *shard, uint32_t flags);
+const char *hooks_refuse_flags(const struct shard *shard, uint64_t flags);
 const char *hooks_refuse_own_session(struct session *session, const struct command *command);
 bool hooks_keep_own_session(const struct session *session);
 bool hooks_may_evict(const struct shard *shard, const struct partition *partition);
@@ -58,7 +58,7 @@ void hooks_show_all(struct shard *shard, struct session *session); /* its reply 
 static inline void hooks_notice_activations(struct shard *shard)
 {
     unsigned everywhere = atomic_load_explicit(&shard->node->active_services, memory_order_acquire);
-    if (UNLIKELY(everywhere & ~(unsigned)shard->active_services)) hooks_update(shard);
+    if (UNLIKELY(everywhere & ~shard->active_services)) hooks_update(shard);
 }
 
 static inline bool hooks_reserve(const struct shard *shard, const struct session *session,

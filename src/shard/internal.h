@@ -71,7 +71,7 @@ struct scatter {
 
 /* For each of them, the set of active services that have it (hooks.h). */
 struct shard_hooked {
-#define SHARD_HOOK_SET(hook) uint16_t hook;
+#define SHARD_HOOK_SET(hook) uint32_t hook;
     SHARD_ACTIVE_HOOKS(SHARD_HOOK_SET)
 #undef SHARD_HOOK_SET
 };
@@ -187,9 +187,9 @@ struct shard {
     uint32_t move_left, move_cursor;
     struct gather gather;
     /* services: sets of them (hooks.h), and what they have asked for */
-    uint16_t active_services, open_sinks, dirty_sinks, early_sinks;
-    uint16_t gates;      /* that are closed */
-    uint16_t key_gates;  /* ... without those of services with `admits_local_keys` */
+    uint32_t active_services, open_sinks, dirty_sinks, early_sinks;
+    uint32_t gates;      /* that are closed */
+    uint32_t key_gates;  /* ... without those of services with `admits_local_keys` */
     uint16_t modes;      /* enum shard_mode */
     uint8_t full_queues; /* a bit for each enum change_queue that stops clients */
     bool traces;         /* the request that runs is traced (trace.h) */
@@ -325,7 +325,7 @@ void functions_refresh(struct shard *shard);
 void functions_free(struct node *node);
 /* The command flags that follow from the flags of the script or function. False: the session waits. */
 bool eval_command_flags(struct shard *shard, struct session *session, const struct command *command,
-                        const struct slice *argv, uint32_t *flags);
+                        const struct slice *argv, uint64_t *flags);
 const char *eval_busy_error(const struct shard *shard); /* NULL unless eval_is_busy() */
 /* Does a script keep everybody for longer than busy-reply-threshold? */
 static inline bool eval_is_busy(const struct shard *shard)

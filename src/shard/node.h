@@ -253,7 +253,7 @@ struct node_downgrade {
 struct node {
     struct node_host host;
     const struct service *const *services; /* service.h; ends with NULL */
-    _Atomic uint16_t active_services;      /* service_activate_everywhere() */
+    _Atomic uint32_t active_services;      /* service_activate_everywhere() */
     _Atomic bool replaces_data; /* a snapshot from another server is being loaded: nothing may be saved */
     /* The script that has all partitions without marking one, and who waits for that: like a partition's
      * holder (shard/take.h). */

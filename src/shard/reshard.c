@@ -111,7 +111,7 @@ static bool give_away(struct shard *shard)
     uint32_t on_the_way = 0;
     if (!shard->leaving && shard->shard_count == 1) return true;
     for (struct session *s = shard->sessions; s && shard->move_left; s = s->all_next) {
-        const uint32_t stays = SESSION_CLOSING | SESSION_FOLLOWER | SESSION_PROXY | SESSION_PINNED;
+        const uint64_t stays = SESSION_CLOSING | SESSION_FOLLOWER | SESSION_PROXY | SESSION_PINNED;
         if (!(s->flags & (SESSION_MOVING | stays))) {
             clients_move(shard, s, next_target(shard));
             shard->move_left--;

@@ -227,7 +227,7 @@ static void collect(struct shard *shard, struct round *round)
         shard->ready = session->ready_next;
         if (!shard->ready) shard->ready_last = NULL;
         session->ready_next = NULL;
-        session->flags &= ~(uint32_t)SESSION_READY;
+        session->flags &= ~SESSION_READY;
         if (shard->request_count == before) settle(shard, session);
     }
 }

@@ -20,9 +20,9 @@ unsigned hooks_bit(const struct node *node, const struct service *service)
     return 1U << place_of(node, service);
 }
 
-static uint16_t with_bits(uint16_t set, unsigned bits, bool are_set)
+static uint32_t with_bits(uint32_t set, uint32_t bits, bool are_set)
 {
-    return (uint16_t)(are_set ? set | bits : set & ~bits);
+    return are_set ? set | bits : set & ~bits;
 }
 
 /* ---- state ---- */
@@ -87,7 +87,7 @@ void service_set_active(struct shard *shard, const struct service *service, bool
 
 void service_activate_everywhere(struct node *node, const struct service *service)
 {
-    atomic_fetch_or(&node->active_services, (uint16_t)hooks_bit(node, service));
+    atomic_fetch_or(&node->active_services, hooks_bit(node, service));
 }
 
 void service_set_gate(struct shard *shard, const struct service *service, bool is_closed)
@@ -164,7 +164,7 @@ enum service_forward hooks_forward(struct shard *shard, struct session *session,
     return result;
 }
 
-const char *hooks_refuse_flags(const struct shard *shard, uint32_t flags)
+const char *hooks_refuse_flags(const struct shard *shard, uint64_t flags)
 {
     const char *error = NULL;
     for (unsigned left = shard->gates; left && !error; left &= left - 1) {

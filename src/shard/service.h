@@ -15,7 +15,7 @@
 #include "script/sources.h"
 #include "shard/shard.h"
 
-#define SERVICES_MAX    16
+#define SERVICES_MAX    32        /* a set of services is a uint32_t */
 #define SERVICE_AT_ONCE INT64_MIN /* from due_us: do not sleep */
 /* Room for the report_bytes of all services together, in 8-byte words. If they need more, a CHECK in
  * hooks_start() stops the start: raise this number. No file or protocol depends on it. */
@@ -110,7 +110,7 @@ struct service {
     /* True: a command that is not refused waits until the gate opens. */
     bool (*delays)(const struct shard *shard, const struct session *session, const struct command *command);
     /* For scripts and for blocked clients that are about to be served; `flags` are a command's. */
-    const char *(*refuse_flags)(const struct shard *shard, uint32_t flags);
+    const char *(*refuse_flags)(const struct shard *shard, uint64_t flags);
     /* May pass a command that is allowed to run to another node. WAITS: the session is blocked.
      * DONE: it has its reply, or is closed. */
     enum service_forward (*forward)(struct shard *shard, struct session *session,

@@ -32,7 +32,7 @@ static void pass_record(void *context, const struct record *record)
             record = &annotated;
             is_dirty = sink->annotate(shard, hooks_state(shard, place), &annotated);
         }
-        if (is_dirty) shard->dirty_sinks |= (uint16_t)(1U << place);
+        if (is_dirty) shard->dirty_sinks |= 1U << place;
     }
     const struct node_host *host = &shard->node->host;
     if (UNLIKELY(host->record != NULL)) host->record(host->context, record);
@@ -54,7 +54,7 @@ static void pass_record_to_annotator(void *context, const struct record *record)
     unsigned place = first_place(shard->open_sinks);
     struct record annotated = *record;
     if (sink_at(shard, place)->annotate(shard, hooks_state(shard, place), &annotated))
-        shard->dirty_sinks |= (uint16_t)(1U << place);
+        shard->dirty_sinks |= 1U << place;
 }
 
 static void end_record_unit(void *context)
@@ -77,8 +77,7 @@ static void connect_mutators(struct shard *shard)
 void sinks_start(struct shard *shard)
 {
     for (unsigned place = 0; shard->node->services[place]; place++)
-        if (sink_at(shard, place) && sink_at(shard, place)->annotate)
-            shard->early_sinks |= (uint16_t)(1U << place);
+        if (sink_at(shard, place) && sink_at(shard, place)->annotate) shard->early_sinks |= 1U << place;
     shard->env.record_sink_context = shard;
     shard->env.record_unit_end = shard->node->host.record_unit_end ? end_record_unit : NULL;
     connect_mutators(shard);
@@ -88,13 +87,13 @@ void sink_set_open(struct shard *shard, const struct service *service, bool is_o
 {
     unsigned bit = hooks_bit(shard->node, service);
     CHECK(service->sink);
-    shard->open_sinks = (uint16_t)(is_open ? shard->open_sinks | bit : shard->open_sinks & ~bit);
+    shard->open_sinks = is_open ? shard->open_sinks | bit : shard->open_sinks & ~bit;
     connect_mutators(shard);
 }
 
 void sink_set_dirty(struct shard *shard, const struct service *service)
 {
-    shard->dirty_sinks |= (uint16_t)hooks_bit(shard->node, service);
+    shard->dirty_sinks |= hooks_bit(shard->node, service);
 }
 
 bool sink_is_dirty(const struct shard *shard, const struct service *service)
@@ -117,7 +116,7 @@ void sinks_commit(struct shard *shard)
     DCHECK(shard->dirty_sinks);
     if (UNLIKELY(shard->dirty_sinks & shard->early_sinks))
         commit_each(shard, shard->dirty_sinks & shard->early_sinks);
-    unsigned dirty = shard->dirty_sinks & ~(unsigned)shard->early_sinks;
+    unsigned dirty = shard->dirty_sinks & ~shard->early_sinks;
     shard->dirty_sinks = 0;
     if (LIKELY(is_one(dirty)))
         commit_first(shard, dirty);
@@ -127,7 +126,7 @@ void sinks_commit(struct shard *shard)
 
 static void suspend_each(struct shard *shard, unsigned set, struct session_unit *unit)
 {
-    shard->dirty_sinks &= (uint16_t)~set;
+    shard->dirty_sinks &= ~set;
     for (; set; set &= set - 1)
         sink_at(shard, first_place(set))->suspend(shard, hooks_state(shard, first_place(set)), unit);
 }
@@ -145,7 +144,7 @@ void sinks_resume(struct shard *shard, struct session_unit *unit)
         const struct change_sink *sink = sink_at(shard, place);
         if (!sink || !sink->resume(shard, hooks_state(shard, place), unit)) continue;
         CHECK(!(shard->dirty_sinks & 1U << place));
-        shard->dirty_sinks |= (uint16_t)(1U << place);
+        shard->dirty_sinks |= 1U << place;
     }
 }
 

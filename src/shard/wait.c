@@ -505,7 +505,7 @@ static void end(struct session *session)
     session->waiter->session = NULL;
     drop_reference(session->waiter);
     session->waiter = NULL;
-    session->flags &= ~(uint32_t)SESSION_WAITED;
+    session->flags &= ~SESSION_WAITED;
 }
 
 static void answer(struct shard *shard, struct session *session, const struct waiter *w)
@@ -542,7 +542,7 @@ static void answer(struct shard *shard, struct session *session, const struct wa
     session->way.received_us = shard->now_monotonic_us; /* it has asked to wait */
     meter_notable(shard, &shard->ctx, before, w->took_us);
     if (session->flags & (SESSION_REPLY_OFF | SESSION_REPLY_SKIP)) reply_truncate(reply, before);
-    session->flags &= ~(uint32_t)SESSION_REPLY_SKIP;
+    session->flags &= ~SESSION_REPLY_SKIP;
 }
 
 static void restart(struct shard *shard, struct session *session)

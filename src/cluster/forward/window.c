@@ -84,7 +84,7 @@ static void destroy(struct forward_shard *own, struct forward_client *client)
     client->relay.request_bytes = client->relay.reply_bytes = 0;
     client->relay.is_blocked = client->relay.may_be_served = client->relay.awaits_reader = false;
     session_recount(client->session);
-    client->session->flags &= ~(uint32_t)(SESSION_OWED | SESSION_PARKED);
+    client->session->flags &= ~(SESSION_OWED | SESSION_PARKED);
 }
 
 static void continue_nodes(struct forward_shard *own, const struct forward_client *client, uint64_t nodes)

@@ -24,7 +24,7 @@ static void confirm(struct session *session, const struct command *command, cons
 {
     const uint32_t *counts = session->subscribed.counts;
     const int64_t count = (int64_t)counts[TOPIC_CHANNEL] + counts[TOPIC_PATTERN];
-    session->flags = count ? session->flags | SESSION_LISTENS : session->flags & ~(uint32_t)SESSION_LISTENS;
+    session->flags = count ? session->flags | SESSION_LISTENS : session->flags & ~SESSION_LISTENS;
     session_recount(session);
     reply_push(&session->out, 3);
     reply_bulk_text(&session->out, command->full_name);

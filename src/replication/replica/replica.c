@@ -97,7 +97,7 @@ void replica_say(const struct replica *r, enum config_log level, const char *for
 
 /* ---- refusals ---- */
 
-static const char *replica_refuse_flags(const struct shard *shard, uint32_t flags)
+static const char *replica_refuse_flags(const struct shard *shard, uint64_t flags)
 {
     const struct config *config = shard_config(shard);
     if (flags & COMMAND_WRITE && replica_role(shard) & REPLICA_FOLLOWS && config->replica_read_only)
@@ -120,7 +120,7 @@ static const char *redirect_to_primary(const struct shard *shard)
 static const char *replica_refuse(const struct shard *shard, const struct session *session,
                                   const struct command *command)
 {
-    uint32_t flags = command->flags;
+    uint64_t flags = command->flags;
     if (flags & COMMAND_RUNS_QUEUE)
         flags = (session->multi.any_flags & COMMAND_WRITE) | (flags & ~session->multi.lacked_flags);
     if (session->follows_redirects && flags & COMMAND_WRITE && replica_role(shard) & REPLICA_FOLLOWS)

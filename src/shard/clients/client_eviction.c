@@ -68,7 +68,7 @@ void client_eviction_forget(struct shard *shard, struct session *s)
 static uint32_t size_class(const struct session *s)
 {
     bool is_busy = s->detaching || s == s->shard->executing;
-    uint32_t spared = SESSION_NO_EVICT | SESSION_FOLLOWER | SESSION_CLOSING | SESSION_MUTE;
+    uint64_t spared = SESSION_NO_EVICT | SESSION_FOLLOWER | SESSION_CLOSING | SESSION_MUTE;
     if (is_busy || !s->load || s->flags & spared) return 0;
     uint32_t bits = 64 - (uint32_t)__builtin_clzll(s->load);
     return bits < CLASS_MIN ? CLASS_MIN : bits;

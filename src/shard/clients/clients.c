@@ -696,7 +696,7 @@ void clients_flush_output(struct shard *shard)
             continue;
         }
         s->output_next = NULL;
-        s->flags &= ~(uint32_t)SESSION_OUTPUT;
+        s->flags &= ~SESSION_OUTPUT;
         send_output(shard, s);
         if (UNLIKELY(s->flags & SESSION_MOVING) && !s->sending) clients_detach_if_quiet(shard, s);
         clients_release_if_done(shard, s);
@@ -820,7 +820,7 @@ void clients_go_on_moving(struct shard *shard, struct session *s)
 
 void clients_take_session(struct shard *shard, struct session *s, io_socket socket)
 {
-    s->flags &= ~(uint32_t)SESSION_MOVING;
+    s->flags &= ~SESSION_MOVING;
     s->detaching = false;
     s->has_just_moved = true;
     s->moving_socket = IO_SOCKET_NONE;

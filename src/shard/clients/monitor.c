@@ -248,7 +248,7 @@ void cmd_monitor(struct command_context *ctx)
         return;
     }
     if (scatter_parts(ctx, &count)) {
-        s->flags &= ~(uint32_t)SESSION_MONITOR_SOON;
+        s->flags &= ~SESSION_MONITOR_SOON;
         reply_ok(ctx->reply);
         return;
     }

@@ -38,7 +38,7 @@ static void become(struct session *s, struct acl_user *user)
     acl_user_release(s->user);
     s->user = user;
     if (user->may_everything)
-        s->flags &= ~(uint32_t)SESSION_RESTRICTED;
+        s->flags &= ~SESSION_RESTRICTED;
     else
         s->flags |= SESSION_RESTRICTED;
 }
@@ -47,14 +47,14 @@ static void log_in(struct session *s, struct acl_user *user)
 {
     become(s, user);
     s->flags |= SESSION_AUTHENTICATED;
-    s->flags &= ~(uint32_t)SESSION_GUEST;
+    s->flags &= ~SESSION_GUEST;
 }
 
 void session_greet(struct session *s)
 {
     struct acl_user *user = acl_default(s->shard->acl);
     log_in(s, user);
-    if (!acl_user_is_open(user)) s->flags &= ~(uint32_t)SESSION_AUTHENTICATED;
+    if (!acl_user_is_open(user)) s->flags &= ~SESSION_AUTHENTICATED;
 }
 
 bool session_needs_no_password(const struct session *s)
@@ -244,7 +244,7 @@ static void follow_default(struct session *s, bool is_open)
     if (!(s->flags & SESSION_AUTHENTICATED) && is_open)
         s->flags |= SESSION_AUTHENTICATED | SESSION_GUEST;
     else if (s->flags & SESSION_GUEST && !is_open)
-        s->flags &= ~(uint32_t)(SESSION_AUTHENTICATED | SESSION_GUEST);
+        s->flags &= ~(SESSION_AUTHENTICATED | SESSION_GUEST);
 }
 
 void users_hear(struct shard *shard)
@@ -279,7 +279,7 @@ void users_settle(struct shard *shard, struct session *s)
     users_look(shard);
     if (follow(s, acl_now(shard->acl, s->user))) return;
     become(s, acl_default(shard->acl));
-    s->flags &= ~(uint32_t)SESSION_AUTHENTICATED;
+    s->flags &= ~SESSION_AUTHENTICATED;
     session_end(s);
 }
 
@@ -292,7 +292,7 @@ void users_meet(struct shard *shard, struct session *s)
 void users_unit_ends(struct shard *shard, struct session *s)
 {
     if (LIKELY(!(s->flags & SESSION_BEHIND)) || s->multi.running) return;
-    s->flags &= ~(uint32_t)SESSION_BEHIND;
+    s->flags &= ~SESSION_BEHIND;
     users_meet(shard, s);
 }
 

@@ -14,7 +14,7 @@ static bool limits_memory(const struct shard *shard)
 }
 
 /* Evicts before any command. It may wait for a partition that has something to evict. */
-static enum stage make_room(struct shard *shard, struct session *session, uint32_t flags)
+static enum stage make_room(struct shard *shard, struct session *session, uint64_t flags)
 {
     for (;;) {
         uint16_t busy;
@@ -27,7 +27,7 @@ static enum stage make_room(struct shard *shard, struct session *session, uint32
     }
 }
 
-static const char *reason_to_refuse(const struct shard *shard, uint32_t flags)
+static const char *reason_to_refuse(const struct shard *shard, uint64_t flags)
 {
     if (flags & COMMAND_WRITE && shard->misconf) return shard->misconf;
     return flags & COMMAND_DENYOOM && shard->memory_is_full && limits_memory(shard) ? out_of_memory : NULL;
@@ -35,7 +35,7 @@ static const char *reason_to_refuse(const struct shard *shard, uint32_t flags)
 
 /* A running script cannot wait for a queue, so it may add anything unless it is declared read-only. The flags
  * of an EXEC do not tell a script from PUBLISH. */
-static unsigned find_inputs(const struct command *command, uint32_t flags)
+static unsigned find_inputs(const struct command *command, uint64_t flags)
 {
     if (command->flags & COMMAND_READONLY || !(flags & (COMMAND_WRITE | COMMAND_MAY_REPLICATE))) return 0;
     if (command->route == COMMAND_ROUTE_CHANNEL) return ADDS_MESSAGES;
@@ -45,7 +45,7 @@ static unsigned find_inputs(const struct command *command, uint32_t flags)
 }
 
 static enum stage wait_for_queues(struct shard *shard, struct session *session, const struct command *command,
-                                  const struct slice *argv, uint32_t flags)
+                                  const struct slice *argv, uint64_t flags)
 {
     const bool lacks_script_flags =
         command->route == COMMAND_ROUTE_SCRIPT && !(command->flags & COMMAND_READONLY) && !session->in_multi;
@@ -63,9 +63,9 @@ static const char *busy_error(const struct shard *shard, const struct session *s
 }
 
 enum stage admit_request(struct shard *shard, struct session *session, const struct command *command,
-                         const struct slice *argv, uint32_t flags)
+                         const struct slice *argv, uint64_t flags)
 {
-    if (MUTANT(exec_ignores_oom) && stage_is_exec(command)) flags &= ~(uint32_t)COMMAND_DENYOOM;
+    if (MUTANT(exec_ignores_oom) && stage_is_exec(command)) flags &= ~COMMAND_DENYOOM;
     if (MUTANT(exec_read_only_oom) && stage_is_exec(command)) flags |= COMMAND_DENYOOM;
     if (limits_memory(shard) && make_room(shard, session, flags) == STAGE_WAITS) return STAGE_WAITS;
     if (UNLIKELY(shard->full_queues) && wait_for_queues(shard, session, command, argv, flags) == STAGE_WAITS)

@@ -18,11 +18,11 @@ void answer_silence(struct session *session, const struct command *command, size
 {
     if (answer_is_silenced(session) && !waits) {
         /* A change of shards is answered later, or not (run_await_reshard). */
-        if (!(session->flags & SESSION_RESHARDS)) session->flags &= ~(uint32_t)SESSION_REPLY_SKIP;
+        if (!(session->flags & SESSION_RESHARDS)) session->flags &= ~SESSION_REPLY_SKIP;
         if (!is_answered_by_push(command)) reply_truncate(&session->out, before);
     }
     if (session->flags & SESSION_REPLY_SKIP_NEXT) {
-        session->flags &= ~(uint32_t)SESSION_REPLY_SKIP_NEXT;
+        session->flags &= ~SESSION_REPLY_SKIP_NEXT;
         session->flags |= SESSION_REPLY_SKIP;
     }
 }
@@ -35,7 +35,7 @@ void dispatch_reply_error(struct shard *shard, struct session *session, const ch
     reply_error(reply, error);
     meter_error(shard, reply);
     if (answer_is_silenced(session)) reply_truncate(reply, before);
-    session->flags &= ~(uint32_t)SESSION_REPLY_SKIP;
+    session->flags &= ~SESSION_REPLY_SKIP;
     if (session->in_multi && !MUTANT(multi_error_runs)) session->multi.dirty = true;
     migrate_end(session);
 }
@@ -93,7 +93,7 @@ void answer_protocol_error(struct shard *shard, struct session *session)
 }
 
 enum stage answer_queue(struct shard *shard, struct session *session, const struct request *request,
-                        const struct slice *argv, uint32_t flags)
+                        const struct slice *argv, uint64_t flags)
 {
     const struct command *command = request->command;
     session->last_command = command;
@@ -105,6 +105,6 @@ enum stage answer_queue(struct shard *shard, struct session *session, const stru
     if (command->handler == cmd_select) session_note_queued_select(session, argv[1], shard->config.databases);
     struct reply *reply = &session->out;
     if (!answer_is_silenced(session)) reply_queued(reply);
-    session->flags &= ~(uint32_t)SESSION_REPLY_SKIP;
+    session->flags &= ~SESSION_REPLY_SKIP;
     return STAGE_DONE;
 }

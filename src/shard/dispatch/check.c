@@ -129,7 +129,7 @@ static const char *reason_to_refuse(struct shard *shard, struct session *session
 }
 
 static bool is_paused(const struct shard *shard, const struct session *session, const struct command *command,
-                      uint32_t flags)
+                      uint64_t flags)
 {
     if (command->flags & COMMAND_UNPAUSED) return false; /* Redis lets this wait, too */
     if (session->flags & SESSION_FOLLOWER) return false;
@@ -138,7 +138,7 @@ static bool is_paused(const struct shard *shard, const struct session *session, 
 }
 
 enum stage check_request(struct shard *shard, struct session *session, const struct request *request,
-                         const struct slice *argv, uint32_t *flags)
+                         const struct slice *argv, uint64_t *flags)
 {
     const struct command *command = request->command;
     char buf[USERS_REASON_MAX];

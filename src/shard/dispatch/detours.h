@@ -12,7 +12,7 @@
 /* A name, and a value that is not zero while the condition holds. Each group costs one branch. */
 /* clang-format off */
 #define DETOURS(X, OR_ELSE)                                                                                  \
-    X(has_flags,     (session->flags & ~(uint32_t)SESSION_NEUTRAL) != SESSION_AUTHENTICATED)                 \
+    X(has_flags,     (session->flags & ~SESSION_NEUTRAL) != SESSION_AUTHENTICATED)                 \
     OR_ELSE                                                                                                  \
     X(is_blocked,    session->block)                                                                         \
     X(has_phase,     session->phase)                                                                         \

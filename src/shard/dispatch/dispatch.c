@@ -35,7 +35,7 @@ static inline bool may_lack_resources(const struct shard *shard, const struct se
 
 /* A transaction is routed by its EXEC. Until then, this node refuses only writes that it is sure to run. */
 static enum stage queue(struct shard *shard, struct session *session, const struct request *request,
-                        const struct slice *argv, uint32_t flags)
+                        const struct slice *argv, uint64_t flags)
 {
     enum stage result = STAGE_PASSED;
     if (UNLIKELY(may_lack_resources(shard, session)))
@@ -47,7 +47,7 @@ static enum stage queue(struct shard *shard, struct session *session, const stru
 __attribute__((always_inline)) static inline enum stage
 begin(struct shard *shard, struct session *session, const struct request *request, const struct slice *argv)
 {
-    uint32_t flags;
+    uint64_t flags;
     enum stage result = STAGE_PASSED;
     if (may_fail_check(shard, session, request)) {
         result = check_request(shard, session, request, argv, &flags);
@@ -146,7 +146,7 @@ static void note_shown(struct shard *shard, struct session *session, bool waited
 }
 
 /* May an invalidation have overtaken its reply? Those for a parked EXEC are held back instead. */
-static bool is_late(const struct request *request, uint32_t flags_before)
+static bool is_late(const struct request *request, uint64_t flags_before)
 {
     return flags_before & SESSION_WAITED ||
            (flags_before & SESSION_PARKED && !stage_is_exec(request->command));
@@ -156,7 +156,7 @@ __attribute__((always_inline)) static inline void execute(struct shard *shard, s
                                                           bool is_fast)
 {
     struct session *session = request->session;
-    const uint32_t closes = SESSION_CLOSING | SESSION_CLOSE_AFTER_REPLY;
+    const uint64_t closes = SESSION_CLOSING | SESSION_CLOSE_AFTER_REPLY;
     if (DETOUR(is_blocked) ||
         (DETOUR(has_flags) && session->flags & (closes | SESSION_DISMISSED | SESSION_TRACED))) {
         if ((session->block && !MUTANT(overtakes_waiting)) || session->flags & closes) return;
@@ -169,7 +169,7 @@ __attribute__((always_inline)) static inline void execute(struct shard *shard, s
         answer_protocol_error(shard, session);
     } else {
         enum stage result = STAGE_WAITS;
-        const uint32_t flags_before = session->flags;
+        const uint64_t flags_before = session->flags;
         if (DETOUR(has_phase) && shard->gates &&
             (shard->modes & SHARD_INCOMPLETE || hooks_refuse(shard, session, request->command)))
             take_revoke(shard, session);

@@ -50,6 +50,6 @@ enum stage route_resume(struct shard *shard, struct session *session, const stru
     if (!session->multi.is_decided) return STAGE_WAITS;
     session->flags |= SESSION_PARKED;
     if (lock_for_session(shard, session, request, argv) == STAGE_WAITS) return STAGE_WAITS;
-    session->flags &= ~(uint32_t)SESSION_PARKED;
+    session->flags &= ~SESSION_PARKED;
     return STAGE_DONE;
 }

@@ -158,10 +158,10 @@ enum stage run_await_reshard(struct shard *shard, struct session *session)
 {
     if (atomic_load(&shard->node->resharding) && !(session->flags & SESSION_MUTE))
         return stage_wait(session, &shard->reshard_waiters, SESSION_WAITS_RESHARD);
-    session->flags &= ~(uint32_t)SESSION_RESHARDS;
+    session->flags &= ~SESSION_RESHARDS;
     struct reply *reply = &session->out;
     if (!answer_is_silenced(session)) reply_ok(reply);
-    session->flags &= ~(uint32_t)SESSION_REPLY_SKIP;
+    session->flags &= ~SESSION_REPLY_SKIP;
     return STAGE_DONE;
 }
 
@@ -173,7 +173,7 @@ enum stage run_scatter(struct shard *shard, struct session *session, const struc
         size_t before = reply_len(shard->ctx.reply);
         if (!dispatch_ask(shard, session)) {
             if (answer_is_silenced(session)) reply_truncate(shard->ctx.reply, before);
-            session->flags &= ~(uint32_t)SESSION_REPLY_SKIP;
+            session->flags &= ~SESSION_REPLY_SKIP;
             return STAGE_DONE;
         }
     }

@@ -41,7 +41,7 @@ static inline bool stage_is_queued(const struct session *session, const struct c
 /* ---- check.c ---- */
 /* Sets *flags to those by which the command is judged: with a script's own, or those of an EXEC's queue. */
 enum stage check_request(struct shard *shard, struct session *session, const struct request *request,
-                         const struct slice *argv, uint32_t *flags);
+                         const struct slice *argv, uint64_t *flags);
 
 /* ---- route.c ---- */
 enum stage route_request(struct shard *shard, struct session *session, const struct request *request,
@@ -53,7 +53,7 @@ bool route_may_leave(const struct shard *shard, const struct request *request, c
 
 /* ---- admit.c ---- */
 enum stage admit_request(struct shard *shard, struct session *session, const struct command *command,
-                         const struct slice *argv, uint32_t flags);
+                         const struct slice *argv, uint64_t flags);
 
 /* ---- lock.c and lock_inline.h: these go on to run the command ---- */
 enum stage lock_request(struct shard *shard, struct session *session, const struct request *request,
@@ -76,7 +76,7 @@ enum stage run_await_reshard(struct shard *shard, struct session *session); /* S
 enum stage answer_reject(struct shard *shard, struct session *session, const struct command *command,
                          const char *reason);
 enum stage answer_queue(struct shard *shard, struct session *session, const struct request *request,
-                        const struct slice *argv, uint32_t flags);
+                        const struct slice *argv, uint64_t flags);
 void answer_protocol_error(struct shard *shard, struct session *session);
 void answer_silence(struct session *session, const struct command *command, size_t before, bool waits);
 

@@ -65,7 +65,7 @@ static void lower_flag(const struct shard *shard, const struct request *request)
     struct session *session = request->session;
     while (++request < shard->requests + shard->request_count && request->session == session)
         if (request->sampled) return;
-    if (!trace_has_parent(session)) session->flags &= ~(uint32_t)SESSION_TRACED;
+    if (!trace_has_parent(session)) session->flags &= ~SESSION_TRACED;
 }
 
 void trace_before(struct shard *shard, const struct request *request)

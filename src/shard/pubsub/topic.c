@@ -226,7 +226,7 @@ void topic_leave(struct shard *shard, struct subscription *subscription)
     chain_remove(&session->subscribed.all, &subscription->node);
     session->subscribed.counts[topic->kind]--;
     session->subscribed.bytes -= SUBSCRIPTION_BYTES;
-    if (!session->subscribed.all.count) session->flags &= ~(uint32_t)SESSION_LISTENS;
+    if (!session->subscribed.all.count) session->flags &= ~SESSION_LISTENS;
     session_recount(session);
     free(subscription);
     leave(shard, audience);

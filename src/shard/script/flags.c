@@ -12,11 +12,11 @@
 
 #include "base/mutant.h"
 
-static uint32_t as_command_flags(const struct command *command, uint32_t script_flags)
+static uint64_t as_command_flags(const struct command *command, uint32_t script_flags)
 {
-    uint32_t flags = command->flags;
+    uint64_t flags = command->flags;
     if (!(script_flags & SCRIPT_HAS_FLAGS)) return flags;
-    flags &= ~(uint32_t)(COMMAND_MAY_REPLICATE | COMMAND_STALE);
+    flags &= ~(COMMAND_MAY_REPLICATE | COMMAND_STALE);
     if (!(script_flags & SCRIPT_NO_WRITES)) flags |= COMMAND_WRITE;
     if (!(script_flags & (SCRIPT_NO_WRITES | SCRIPT_ALLOW_OOM))) flags |= COMMAND_DENYOOM;
     if (script_flags & SCRIPT_ALLOW_STALE) flags |= COMMAND_STALE;
@@ -48,7 +48,7 @@ static bool find_flags(struct shard *shard, const struct command *command, struc
 }
 
 bool eval_command_flags(struct shard *shard, struct session *session, const struct command *command,
-                        const struct slice *argv, uint32_t *flags)
+                        const struct slice *argv, uint64_t *flags)
 {
     uint32_t script_flags = 0;
     if (find_flags(shard, command, argv[1], &script_flags)) {
@@ -74,7 +74,7 @@ bool eval_check_key_count(struct command_context *ctx, int64_t key_count)
     return false;
 }
 
-static const char *reason_by_state(const struct shard *shard, uint32_t flags)
+static const char *reason_by_state(const struct shard *shard, uint64_t flags)
 {
     if (flags & COMMAND_DENYOOM && shard->eval->memory_is_full) return EVAL_OOM;
     if (flags & COMMAND_WRITE && shard->misconf) return shard->misconf;
@@ -97,7 +97,7 @@ static const char *reword_for_exec(const char *reason)
 
 static const char *reason_by_flags(const struct command_context *ctx, uint32_t flags)
 {
-    const uint32_t like = as_command_flags(ctx->command, flags);
+    const uint64_t like = as_command_flags(ctx->command, flags);
     /* Inside EXEC, Redis looks for a stale replica first. */
     const char *reason = ctx->in_multi ? reason_by_state(ctx->shard, like & COMMAND_STALE) : NULL;
     if (!reason) reason = reason_by_state(ctx->shard, like);

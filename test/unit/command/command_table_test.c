@@ -151,7 +151,7 @@ static void arity(void **state)
 static void names_of_bits(void **state)
 {
     assert_string_equal(command_flag_name(0), "write");
-    assert_string_equal(command_flag_name(COMMAND_FLAG_COUNT - 1), "searches");
+    assert_string_equal(command_flag_name(COMMAND_SHOWN_COUNT - 1), "allow_busy");
     assert_string_equal(command_key_flag_name(COMMAND_KEY_FLAG_COUNT - 1), "variable_flags");
     for (unsigned bit = 0; bit < COMMAND_CATEGORY_COUNT; bit++) {
         const char *name = command_category_name(bit);

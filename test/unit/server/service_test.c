@@ -136,7 +136,7 @@ static void fake_background(struct shard *shard, enum fake fake)
     note(TRACE_LOOP, "%c:background", own->name);
 }
 
-static const char *fake_refuse(const struct shard *shard, enum fake fake, uint32_t flags)
+static const char *fake_refuse(const struct shard *shard, enum fake fake, uint64_t flags)
 {
     return flags & COMMAND_WRITE ? state_of(shard, fake)->refusal : NULL;
 }
@@ -184,7 +184,7 @@ static const char *fake_refuse(const struct shard *shard, enum fake fake, uint32
     {                                                                                                        \
         return fake_refuse(shard, fake, command->flags);                                                     \
     }                                                                                                        \
-    static const char *refuse_flags_##fake(const struct shard *shard, uint32_t flags)                        \
+    static const char *refuse_flags_##fake(const struct shard *shard, uint64_t flags)                        \
     {                                                                                                        \
         return fake_refuse(shard, fake, flags);                                                              \
     }
