@@ -50,7 +50,7 @@ struct eval {
     struct command_context ctx;    /* of EVAL itself */
     const struct request *request; /* ... with its first key's hash and slot; NULL: not known */
     struct bitmap256 touched;      /* partitions, while none is marked */
-    uint32_t forbidden;            /* flags of commands that it may not call */
+    uint64_t forbidden;            /* flags of commands that it may not call */
     struct follow_ready ready;     /* keys that it has changed, while it stands still */
     struct session_unit unit;      /* ... and what the log has to hear of it */
     bool memory_is_full;           /* was, before it began */
