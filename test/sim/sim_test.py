@@ -1,11 +1,11 @@
 #!/usr/bin/python3
-"""The simulator as a test: seeds that failed once, some of each kind, cluster scenarios, determinism and reports.
+"""The simulator as a test: a seed of each kind, cluster scenarios, determinism and reports.
 
     test/sim/sim_test.py [--sim build/weft-sim] [--full] [--count N] [--first-seed 1] [--jobs 2] [--part K/N]
 
 Each seed is a whole run: nodes, clients and faults on virtual time (docs/internals/simulator.md). The seeds are always
 the same.
---full (`make sim`, `make test-long`) plays more of each kind, and `make hunt` plays new ones.
+--full (`make sim`, `make test-long`) plays more of each kind, and those of sim/seeds.txt. `make hunt` plays new ones.
 """
 import argparse
 import concurrent.futures
@@ -18,32 +18,32 @@ ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)
 sys.path.insert(0, os.path.join(ROOT, 'test', 'support'))
 from harness import part_of  # noqa: E402
 
-# Arguments, and how many seeds: by default, and with --full. --twice fails unless two runs have the same hash.
+# Arguments, and how many seeds --full plays. --twice fails unless two runs have the same hash.
 KINDS = [
-    ('', 3, 60), ('--twice', 1, 3), ('--cluster', 1, 7), ('--cluster --commands 1000 --minutes 0.1', 10, 400),
-    ('--cluster --commands 1000 --minutes 0.1 --twice', 1, 10),
-    ('--archive', 6, 120), ('--archive --twice', 1, 5), ('--archive --cluster', 1, 4),
-    ('--telemetry', 1, 6), ('--telemetry --theme reshard --twice', 1, 2), ('--telemetry --cluster', 1, 2),
-    ('--telemetry --archive', 1, 8), ('--spans --twice', 1, 4), ('--spans --cluster', 1, 2),
-    ('--tuned', 1, 10), ('--tuned --theme memory --minutes 1', 1, 3), ('--tuned --cluster', 1, 1),
-    ('--workload newer,string,bit,hash,zset,key,expire --minutes 1', 1, 20),
-    ('--workload newer,count,string,hash,zset --cluster --commands 1000 --minutes 0.1', 2, 100),
-    ('--workload references,expire --commands 2000 --minutes 0.2', 1, 60),
-    ('--workload references --cluster --commands 1000 --minutes 0.1', 3, 200),
-    ('--workload json,bloom --commands 2000 --minutes 0.2', 2, 100),
-    ('--workload json,bloom --cluster --commands 1000 --minutes 0.1', 3, 200),
-    ('--pieces --log always --minutes 0.5', 2, 60), ('--pieces --cluster --commands 1000 --minutes 0.1', 6, 200),
-    ('--pieces --mixed', 2, 200),
-    ('--mixed', 10, 1000), ('--mixed --twice', 1, 20), ('--mixed --full', 1, 20),
-    ('--spread', 5, 300), ('--spread --twice', 1, 5), ('--spread --full', 1, 10),
-    ('--home', 8, 500), ('--home --twice', 1, 5), ('--home --full', 1, 10),
-    ('--sites', 8, 500), ('--sites --twice', 1, 5),
-    ('--caching --nodes 1', 15, 1000), ('--caching --nodes 3', 8, 500), ('--caching --twice', 1, 10),
-    ('--memory --set backups=no', 1, 40),
-    ('--lifecycle', 6, 300), ('--lifecycle --set loads=2 --set repeats=none --twice', 1, 5),
-    # A share of these must be right, not each seed. `make doctor` plays a thousand of each.
-    ('--doctor incident', 54, 54), ('--doctor healthy', 20, 101),
+    ('', 60), ('--twice', 3), ('--cluster', 7), ('--cluster --commands 1000 --minutes 0.1', 400),
+    ('--cluster --commands 1000 --minutes 0.1 --twice', 10),
+    ('--archive', 120), ('--archive --twice', 5), ('--archive --cluster', 4),
+    ('--telemetry', 6), ('--telemetry --theme reshard --twice', 2), ('--telemetry --cluster', 2),
+    ('--telemetry --archive', 8), ('--spans --twice', 4), ('--spans --cluster', 2),
+    ('--tuned', 10), ('--tuned --theme memory --minutes 1', 3), ('--tuned --cluster', 1),
+    ('--workload newer,string,bit,hash,zset,key,expire --minutes 1', 20),
+    ('--workload newer,count,string,hash,zset --cluster --commands 1000 --minutes 0.1', 100),
+    ('--workload references,expire --commands 2000 --minutes 0.2', 60),
+    ('--workload references --cluster --commands 1000 --minutes 0.1', 200),
+    ('--workload json,bloom --commands 2000 --minutes 0.2', 100),
+    ('--workload json,bloom --cluster --commands 1000 --minutes 0.1', 200),
+    ('--pieces --log always --minutes 0.5', 60), ('--pieces --cluster --commands 1000 --minutes 0.1', 200),
+    ('--pieces --mixed', 200),
+    ('--mixed', 1000), ('--mixed --twice', 20), ('--mixed --full', 20),
+    ('--spread', 300), ('--spread --twice', 5), ('--spread --full', 10),
+    ('--home', 500), ('--home --twice', 5), ('--home --full', 10),
+    ('--sites', 500), ('--sites --twice', 5),
+    ('--caching --nodes 1', 1000), ('--caching --nodes 3', 500), ('--caching --twice', 10),
+    ('--memory --set backups=no', 40),
+    ('--lifecycle', 300), ('--lifecycle --set loads=2 --set repeats=none --twice', 5),
 ]
+# By default, and with --full. A share of these must be right, not each seed. `make doctor` plays a thousand of each.
+DOCTOR_SEEDS = {'incident': (54, 54), 'healthy': (20, 101)}
 # Each plot of sim/nemesis/plot.c is a scripted scenario, and has to reach its last step. It runs without other faults.
 SCENARIO = ('--cluster --theme none --only cluster.plot --minutes 0.1 --commands 300 --workload count,string,hash,key '
             '--nodes 4 --shards 1 --clients 1 --log always --plot')
@@ -105,14 +105,16 @@ def help_lists_every_option(options):
 
 def checks(options):
     first = options.first_seed
-    for words, *counts in KINDS:
-        count = options.count if options.count and not words else counts[options.full]
-        yield passes, *words.split(), '--seed', 1 if '--doctor' in words else first, '--count', count
+    for words, full_count in KINDS:
+        count = options.count if options.count and not words else full_count if options.full else 1
+        yield passes, *words.split(), '--seed', first, '--count', count
+    for kind, counts in DOCTOR_SEEDS.items():
+        yield passes, '--doctor', kind, '--seed', 1, '--count', counts[options.full]
     for name in plots():
         yield passes, *SCENARIO.split(), name, '--seed', first, '--count', SCENARIO_SEEDS[options.full]
     for name in spread_scenarios():
         yield passes, '--spread', '--plot', name, '--seed', first, '--count', SPREAD_SCENARIO_SEEDS[options.full]
-    for words in kept_seeds():
+    for words in kept_seeds() if options.full else ():
         yield passes, *words
     for seed in range(first, first + SEEDS_IN_TWO_PROCESSES[options.full]):
         yield two_processes_agree, '--seed', seed
