@@ -78,6 +78,15 @@ test-all: deps-test-all ; $(RUN_TESTS) --tier quick --tier slow
 #: sanitize            run the unit tests and some suites under ASan and UBSan, and the race suite under TSan
 sanitize: deps-test-all ; $(RUN_TESTS) --tier sanitize
 
+# Each needs all CPUs, so they run one after another, and a failure does not stop the later ones.
+RELEASE_CHECKS := tidy test-tiers deb-test image-test kubernetes client-suites test-long
+.PHONY: release-test test-tiers
+#: release-test        run everything, for a release: all that CI runs in turns, packages, Kubernetes, long tests
+release-test:
+	@failed=; for check in $(RELEASE_CHECKS); do $(MAKE) $$check || failed="$$failed $$check"; done; \
+	    echo "release-test: $${failed:+these failed:}$${failed:-all checks passed}"; [ -z "$$failed" ]
+test-tiers: deps-test-all ; $(RUN_TESTS) --strict --tier quick --tier slow --tier sanitize
+
 #: test-long           run the tests and checks that CI shortens at full size, with random input from SEED
 test-long: deps-test-all build/weft-server build/weft-maelstrom build/history-check build/weft-sim
 	WEFT_LONG=1 $(RUN_TESTS) --tier quick --tier sanitize unit-

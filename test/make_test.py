@@ -108,8 +108,8 @@ class Make(unittest.TestCase):
 
     def test_verbose_prints_commands(self):
         out = self.make('V=1', 'build/weft-server')
-        self.assertRegex(out, r'(?m)^cc .* -O2 .* -c -o build/release/src/base/answer.o src/base/answer.c$')
-        self.assertRegex(out, r'(?m)^cc .* -o build/release/weft-server ')
+        self.assertRegex(out, r'(?m)^gcc .* -O2 .* -c -o build/release/src/base/answer.o src/base/answer.c$')
+        self.assertRegex(out, r'(?m)^gcc .* -o build/release/weft-server ')
         self.assertNotRegex(out, r'(?m)^  [A-Z]+ ')
 
     def test_ccache_is_used_where_it_is_installed(self):
@@ -119,7 +119,7 @@ class Make(unittest.TestCase):
         self.make('MODE=coverage', 'build/coverage/src/base/check.o')
         self.assertFalse(os.path.exists(self.path('cached')))
         self.assertIn('answer 42', self.make('run'))
-        self.assertRegex(self.read('cached'), r'(?m)^cc .* -c -o build/release/src/base/answer.o')
+        self.assertRegex(self.read('cached'), r'(?m)^gcc .* -c -o build/release/src/base/answer.o')
 
     def test_tests_use_all_cpus(self):
         self.assertIn('test/run.py --cpus 3', self.make('-n', 'test'))
@@ -228,6 +228,12 @@ class Make(unittest.TestCase):
         self.write('src/types/answer.c', FILES['src/base/answer.c'].replace('base/', 'types/').replace('42', '43'))
         self.write('src/server/main.c', SERVER.replace('base/', 'types/'))
         self.assertIn('answer 43', self.make('run'))
+
+    def test_release_test_goes_on_after_a_failure_and_names_it(self):
+        self.write('mk/bench.mk', 'bad: ; @false\ngood: ; @echo ran\n')
+        said = self.make('release-test', 'RELEASE_CHECKS=bad good', status=2)
+        self.assertRegex(said, r'\nran\nrelease-test: these failed: bad\n')
+        self.assertEqual(self.make('release-test', 'RELEASE_CHECKS=good'), 'ran\nrelease-test: all checks passed\n')
 
     def test_count_defaults_are_those_in_the_help(self):
         stated = dict(re.findall(r'make (\S+) .*COUNT=(\d+)', self.make('help')))
