@@ -6,10 +6,12 @@
     test/run.py SUITE:TEST... | DIRECTORY/...       one test of a suite; the suites in a directory
     test/run.py --repeat 10 --jitter NAME...        to find races in a new test
     test/run.py --changed [--base COMMIT] [FILE...] those that belong to the changed files, or to these
+    test/run.py --submission                        all tiers, with some suites in turns (runner/submission.py)
+    test/run.py --record NAME...                    also note their times in runner/times.txt
     test/run.py --cut --server PATH                 a broad choice of short suites, for a packaged server
 
-The suites are listed in runner/suites.py, and their logs go to build/test-logs/. The summary repeats all that they have
-skipped. The last line is "N passed, N failed", the sum.
+The suites are listed in runner/suites.py, and their logs and times go to build/test-logs/. The summary repeats all that
+they have skipped. The last line is "N passed, N failed", the sum.
 
 Each suite runs once, beside others: a failure is never retried, and no suite may depend on having a CPU to itself.
 """
@@ -20,8 +22,9 @@ import signal
 import sys
 import time
 
-from runner import builds, changes, jobs, programs, schedule, skips
+from runner import builds, changes, jobs, programs, schedule, skips, submission, times
 
+sys.path.insert(0, os.path.join(jobs.ROOT, 'test', 'support'))
 LOGS = os.path.join(jobs.ROOT, 'build', 'test-logs')
 FIRST_PORT = 12000    # the ports of all jobs stay below those that the kernel assigns
 PORTS_PER_JOB = 1000
@@ -29,7 +32,9 @@ PORTS_PER_JOB = 1000
 
 def parse_options():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument('--tier', action='append', choices=('quick', 'slow', 'sanitize'))
+    parser.add_argument('--tier', action='append', choices=jobs.TIERS)
+    parser.add_argument('--submission', action='store_true', help='what CI runs for this commit')
+    parser.add_argument('--record', action='store_true', help='note the times of the suites that pass')
     parser.add_argument('--changed', action='store_true', help='take the names for files; by default ask git')
     parser.add_argument('--base', help='the commit to compare with; by default the upstream branch, or else HEAD')
     parser.add_argument('--cut', action='store_true')
@@ -44,6 +49,8 @@ def parse_options():
     options = parser.parse_args()
     if min(options.cpus, options.jobs, options.repeat) < 1:
         parser.error('--cpus, --jobs and --repeat must be at least 1')
+    if options.submission and (options.names or options.tier or options.changed or options.cut):
+        parser.error('--submission chooses the tests itself')
     if options.server and not os.access(options.server, os.X_OK):
         parser.error('--server: %s is not a program' % options.server)
     return options
@@ -69,6 +76,19 @@ def jobs_of_changes(options):
             if job.suite in wanted]
 
 
+def jobs_of_submission(options):
+    import releases
+    try:
+        commit, files = changes.head(), changes.changed_files(releases.COMMITS[releases.LAST])
+    except changes.GitFailed as error:
+        sys.exit('--submission needs the git history since the last release (%s)' % error)
+    everything = jobs.of_all_tiers(options.server)
+    chosen = submission.choose(everything, commit, files)
+    resting = {job.suite for job in everything} - {job.suite for job in chosen}
+    print('Not in this turn: ' + ' '.join(sorted(resting)), file=sys.stderr)
+    return chosen
+
+
 def jobs_named(name, candidates):
     if '/' in name:
         path = os.path.relpath(name, jobs.ROOT)
@@ -80,6 +100,8 @@ def jobs_named(name, candidates):
 
 
 def choose_jobs(options):
+    if options.submission:
+        return jobs_of_submission(options)
     if options.changed:
         return jobs_of_changes(options)
     # Without --tier, a name is looked for among the sanitizers only if the other tiers do not have it.
@@ -100,7 +122,6 @@ def choose_jobs(options):
 
 def find_reference():
     """The real server to compare with is unpacked once, before the suites need it."""
-    sys.path.insert(0, os.path.join(jobs.ROOT, 'test', 'support'))
     import server as servers
     reference = servers.find_reference()
     if reference:
@@ -168,6 +189,11 @@ def main():
     for result in schedule.run_all(builds.plan(chosen), chosen, run_build, run_job, options.cpus, options.jobs):
         results.append(result)
         show(result)
+    times.write(os.path.join(LOGS, 'times.txt'), times.measured(chosen, results))
+    if options.record:
+        times.update_record(chosen, results, {job.group for job in jobs.of_all_tiers()})
+    if options.submission:
+        print('\n' + '\n'.join(times.report(chosen, results)))
     return 1 if summarize(results, options.strict, time.monotonic() - began) else 0
 
 

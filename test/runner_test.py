@@ -14,12 +14,11 @@ import unittest
 from unittest import mock
 
 import run
-from runner import builds, changes, jobs, programs, schedule, skips, suites
+from runner import builds, changes, jobs, programs, schedule, skips, submission, suites, times
 from support import jitter
 
 ROOT = pathlib.Path(jobs.ROOT)
 TIMEOUT_S = 120
-ALL = suites.QUICK + suites.SLOW + suites.RACES
 
 
 def job(name, **fields):
@@ -34,14 +33,14 @@ class Tiers(unittest.TestCase):
     def test_every_test_program_is_in_a_tier_or_has_a_make_target(self):
         rules = ''.join(path.read_text() for path in ROOT.glob('mk/*.mk'))
         found = set(glob.glob('test/**/*_test.py', root_dir=ROOT, recursive=True))
-        left = {path for path in found - {suite.program for suite in ALL} if path not in rules}
+        left = {path for path in found - {suite.program for suite in suites.ALL} if path not in rules}
         self.assertEqual(left, set())
 
     def test_the_table_names_only_what_exists(self):
-        names = [suite.name for suite in ALL]
+        names = [suite.name for suite in suites.ALL]
         self.assertEqual(len(names), len(set(names)))
-        self.assertEqual((suites.ON_EPOLL | suites.ON_RELEASE | suites.CUT) - set(names), set())
-        for suite in ALL:
+        self.assertEqual((suites.ON_EPOLL | suites.ON_RELEASE | suites.CUT | suites.ROTATING) - set(names), set())
+        for suite in suites.ALL:
             self.assertTrue((ROOT / suite.program).is_file(), suite.program)
             for start in suite.covers:
                 self.assertTrue(glob.glob(start + '*', root_dir=ROOT), start)
@@ -79,6 +78,51 @@ class Tiers(unittest.TestCase):
         self.assertEqual({job.suite for job in cut}, suites.CUT)
         self.assertEqual([job.name for job in cut if '/bin/true' not in job.words], [])
         self.assertEqual([target for job in cut for target in job.needs if 'weft-server' in target], [])
+
+
+class Submissions(unittest.TestCase):
+    def setUp(self):
+        self.everything = jobs.of_all_tiers()
+        self.turns = [self.choose('%x' % commit) for commit in range(16, 16 + submission.TURNS)]
+
+    def choose(self, commit, *files):
+        return {job.name for job in submission.choose(self.everything, commit, files)}
+
+    def test_each_job_runs_always_or_in_exactly_one_turn(self):
+        counts = {job.name: sum(job.name in turn for turn in self.turns) for job in self.everything}
+        self.assertEqual(set(counts.values()), {1, submission.TURNS})
+        self.assertEqual([counts[name] for name in ('spin', 'wire', 'unit-heap_test')], [1, 1, 1])
+
+    def test_only_the_listed_suites_ever_rest(self):
+        for turn in self.turns:
+            ran = {job.suite for job in self.everything if job.name in turn}
+            self.assertLessEqual({job.suite for job in self.everything} - ran, suites.ROTATING)
+
+    def test_a_suite_runs_in_every_turn_while_its_files_differ(self):
+        for commit in range(submission.TURNS):
+            chosen = self.choose('%x' % commit, 'test/spin/run.py', 'tools/mutate.py', 'test/unit/base/heap_test.c')
+            self.assertEqual(chosen - self.turns[commit] | {'spin', 'mutants', 'unit-heap_test'},
+                             {'spin', 'mutants', 'unit-heap_test'})
+            self.assertLessEqual({'spin', 'mutants', 'unit-heap_test'}, chosen)
+
+
+class Times(unittest.TestCase):
+    def test_every_suite_has_a_recorded_time(self):
+        wanted = {job.group for job in jobs.of_all_tiers() if not job.is_unit}
+        self.assertEqual(wanted - set(times.read(times.RECORD)), set(), 'run test/run.py --record with these names')
+
+    def test_each_area_keeps_its_budget(self):
+        cost = submission.cost_by_area()
+        self.assertEqual(set(cost), set(times.BUDGETS))
+        self.assertEqual({area: round(cpu_s) for area, cpu_s in cost.items() if cpu_s > times.BUDGETS[area]}, {})
+
+    def test_the_record_adds_up_parts_and_takes_only_what_has_passed(self):
+        path = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory(prefix='weft-runner-')), 'times.txt')
+        times.write(path, {name: times.Time(9, 9) for name in ('good', 'bad', 'cut', 'other', 'gone')})
+        ran = [job('%s.%d' % (group, part), group=group) for group in ('good', 'bad', 'cut') for part in (1, 2)]
+        results = [result(each.name, failed=each.name == 'bad.2')._replace(seconds=3, cpu_s=2) for each in ran[:-1]]
+        times.update_record(ran, [*results, result('build-sim-server')], {'good', 'bad', 'cut', 'other'}, path)
+        self.assertEqual(times.read(path), {'good': (6, 4), 'bad': (9, 9), 'cut': (9, 9), 'other': (9, 9)})
 
 
 class Counts(unittest.TestCase):
@@ -130,7 +174,7 @@ class Counts(unittest.TestCase):
                            'suite = harness.Suite("parts")\n'
                            + ''.join('@suite.test\ndef t%d(t): print("ran", %d)\n' % (n, n) for n in range(7))
                            + 'suite.main()\n')
-        parts = jobs.of_suite(suites.waiting('parts', 1, '%s --server {server}' % program, parts=3), 'sim', '/bin/true')
+        parts = jobs.of_suite(suites.waiting('parts', '%s --server {server}' % program, parts=3), 'sim', '/bin/true')
         results = [programs.run_job(part, self.dir, 1) for part in parts]
         self.assertEqual([got.passed for got in results], [3, 2, 2])
         self.assertEqual(sorted(line for got in results for line in got.text.split('\n') if line.startswith('ran')),

@@ -76,5 +76,5 @@ class Sources(unittest.TestCase):
         self.assertEqual(files_matching(r'''\b(npm|pip3?|gem)['", ]+(install|update)\b|\bnpx\b'''), set())
 
     def test_the_tiers_leave_out_what_moves(self):
-        words = {word for suite in suites.QUICK + suites.SLOW + suites.RACES for word in suite.command.split()}
+        words = {word for suite in suites.ALL for word in suite.command.split()}
         self.assertEqual(words & {*PROGRAMS_OUTSIDE_CI, *libraries.TESTING_MODULE_SUITES}, set())

@@ -5,6 +5,7 @@ import re
 
 from . import programs
 
+HUNG_S = 3600   # a build shares the CPUs with the jobs that are running
 MODES = 'sim', 'release', 'asan', 'race'
 # Small files that suites load into the server. They are built first, because several suites share each.
 HELPERS = 'build/disk/fuse', 'build/disk/preload.so', 'build/bench/syncs.so', 'build/kubernetes-test/pod_network.so'
@@ -50,6 +51,6 @@ def run(build, logs, cpus):
     flags = re.sub(r'(^| )(-j\d*|--jobserver-\S+)(?= |$)', '', os.environ.get('MAKEFLAGS', ''))
     log = os.path.join(logs, build.name + '.log')
     outcome = programs.run_program(['make', '-j%d' % cpus, 'MODE=' + build.mode, *build.targets], log,
-                                   dict(os.environ, MAKEFLAGS=flags))
+                                   dict(os.environ, MAKEFLAGS=flags), HUNG_S)
     return programs.Result(build.name, None, 0, int(outcome.status != 0), log, outcome.text, outcome.seconds,
                            outcome.cpu_s)

@@ -34,6 +34,10 @@ def _git(root, *words):
     return done.stdout
 
 
+def head():
+    return _git(jobs.ROOT, 'rev-parse', 'HEAD').strip()
+
+
 def changed_files(base=None, root=jobs.ROOT):
     """What differs from the commit `base`, committed or not. By default that is the upstream branch, or else HEAD."""
     if not base:
@@ -59,22 +63,22 @@ def _text(path):
 @functools.cache
 def _programs():
     """{name of a suite or unit test: its source file}"""
-    return {**{suite.name: suite.program for suite in suites.QUICK + suites.SLOW}, **jobs.unit_sources()}
+    return {**{suite.name: suite.program for suite in suites.ALL}, **jobs.unit_sources()}
 
 
 @functools.cache
-def _running(pattern):
+def running(pattern):
     """The tests whose program matches a path, a glob, a directory or a bare file name, or that cover it."""
     patterns = [pattern, pattern + '/*'] if '/' in pattern else ['*/' + pattern]
     matches = re.compile('|'.join(map(fnmatch.translate, patterns))).match
     names = {name for name, path in _programs().items() if matches(path)}
-    return frozenset(names | {suite.name for suite in suites.QUICK + suites.SLOW if pattern.startswith(suite.covers)})
+    return frozenset(names | {suite.name for suite in suites.ALL if pattern.startswith(suite.covers)})
 
 
 @functools.cache
 def _named_in(path):
     comment = TESTS_COMMENT.search(_text(path)[:8000])
-    return frozenset(name for word in TEST_FILE.findall(comment[1] if comment else '') for name in _running(word))
+    return frozenset(name for word in TEST_FILE.findall(comment[1] if comment else '') for name in running(word))
 
 
 @functools.cache
@@ -100,7 +104,7 @@ def _using(helper):
 def tests_of(path):
     """The names of the suites and unit tests that belong to a file. Its path starts at the repository's root."""
     stem, extension = os.path.splitext(path)
-    names = _running(path)
+    names = running(path)
     for source in (stem + '.c', stem + '.h') if extension in ('.c', '.h') else (path,):
         if not path.startswith('test/') and extension != '.md':
             names |= _named_in(source)

@@ -5,11 +5,11 @@ import os
 import re
 import sys
 
-from . import suites
+from . import suites, times
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+TIERS = 'quick', 'slow', 'sanitize'
 PY = '/usr/bin/python3' if os.path.exists('/usr/bin/python3') else sys.executable
-UNIT_SECONDS = 3
 # What a suite's command may name in braces.
 PROGRAMS = {'server': 'weft-server', 'maelstrom': 'weft-maelstrom', 'admin': 'weft-admin',
             'history': 'history-check', 'model': 'model-check'}
@@ -20,7 +20,9 @@ class Job:
     name: str               # of its line in the output, and of its log
     suite: str              # without the build and the part
     words: tuple
-    seconds: float
+    seconds: float          # as recorded, which decides the order
+    group: str = ''         # its name without the part
+    area: str = ''
     needs: tuple = ()       # make targets
     waits: bool = False
     is_unit: bool = False
@@ -35,7 +37,8 @@ def unit_sources():
 
 def of_unit(name, mode, suffix=''):
     program = 'build/%s/test/unit/%s' % (mode, name.removeprefix('unit-'))
-    return Job(name + suffix, name, (os.path.join(ROOT, program),), UNIT_SECONDS, (program,), is_unit=True)
+    return Job(name + suffix, name, (os.path.join(ROOT, program),), times.recorded(name + suffix).seconds,
+               name + suffix, 'unit', (program,), is_unit=True)
 
 
 def of_suite(suite, mode, server=None, suffix='', swaps_io=False):
@@ -47,7 +50,8 @@ def of_suite(suite, mode, server=None, suffix='', swaps_io=False):
     paths = {name: os.path.join(ROOT, path) for name, path in paths.items()}
     words = (PY, *(word.format(**paths) for word in suite.command.split()))
     waits = suite.waits and mode != 'asan'      # sanitizers make every server busy
-    job = Job(suite.name + suffix, suite.name, words, suite.seconds / suite.parts, needs, waits,
+    name = suite.name + suffix
+    job = Job(name, suite.name, words, times.recorded(name).seconds / suite.parts, name, suite.area, needs, waits,
               on_epoll=(suite.name in suites.ON_EPOLL) != swaps_io)
     if suite.parts == 1:
         return [job]
@@ -59,13 +63,15 @@ def of_suite(suite, mode, server=None, suffix='', swaps_io=False):
 def of_test(job, test):
     """One test of the job's suite. It is the same job for all parts."""
     words = job.words[:job.words.index('--part')] if '--part' in job.words else job.words
-    return dataclasses.replace(job, name='%s:%s' % (job.suite, test), words=(*words, test))
+    name = '%s:%s' % (job.suite, test)
+    return dataclasses.replace(job, name=name, group=name, words=(*words, test))
 
 
-def repeated(chosen, times):
-    if times == 1:
+def repeated(chosen, count):
+    if count == 1:
         return chosen
-    return [dataclasses.replace(job, name='%s@%d' % (job.name, run)) for run in range(1, times + 1) for job in chosen]
+    return [dataclasses.replace(job, name='%s@%d' % (job.name, run), group='%s@%d' % (job.group, run))
+            for run in range(1, count + 1) for job in chosen]
 
 
 def of_cut(server=None):
@@ -87,3 +93,7 @@ def of_tier(tier, server=None, mode=None):
     # The simulator's own unit tests are left out: they would need all of sim/ built once more.
     units = [of_unit(name, 'asan', '-asan') for name in unit_sources() if not name.startswith('unit-sim_')]
     return units + of_cut(server) + [job for suite in suites.RACES for job in of_suite(suite, 'race', server)]
+
+
+def of_all_tiers(server=None):
+    return [job for tier in TIERS for job in of_tier(tier, server)]

@@ -34,14 +34,14 @@ def kill_all():
         _kill_group(child, signal.SIGTERM if child.args[0] == 'make' else signal.SIGKILL)
 
 
-def run_program(words, log_path, env):
+def run_program(words, log_path, env, limit_s=HUNG_S):
     """Runs it in a process group of its own, which ends with it."""
     began = time.monotonic()
     with open(log_path, 'wb') as log:
         child = subprocess.Popen(words, cwd=ROOT, stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT,
                                  env=env, start_new_session=True)
     _children.add(child)
-    watchdog = threading.Timer(HUNG_S, _kill_group, [child])
+    watchdog = threading.Timer(limit_s, _kill_group, [child])
     watchdog.start()
     _, status, usage = os.wait4(child.pid, 0)
     child.returncode = os.waitstatus_to_exitcode(status)
