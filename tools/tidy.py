@@ -16,7 +16,7 @@
     test       nothing imports a *_test.py; each path into test/unit, test/blackbox or test/support exists; each test
                there is in a feature's directory
     marker     TODO, FIXME and XXX name an issue: "TODO(#12): ..."
-    format     clang-format finds nothing to do
+    format     clang-format finds nothing to do, except in the files of .clang-format-ignore
     fresh      generated files are what their tables say
     docs       no dead link, no name of a missing page, prose within 120 columns (tools/check_docs.py)
 
@@ -339,9 +339,9 @@ def check_format(report):
     sources = files('src/**/*.[ch]', 'sim/io/*.[ch]', 'bench/*.[ch]', 'test/unit/*/*.[ch]', 'test/fuzz/*.[ch]',
                     'tools/**/*.[ch]')
     try:
-        out = run('clang-format', '--dry-run', *sources).stdout
+        out = run('clang-format-22', '--dry-run', *sources).stdout
     except FileNotFoundError:
-        report.faults.append('clang-format is not there: apt-get install clang-format [format]')
+        report.faults.append('clang-format-22 is not there: apt-get install clang-format-22 [format]')
         return
     for path, count in collections.Counter(re.findall(r'^(\S+?):\d+:\d+: warning', out, re.M)).items():
         report.faults.append('%s: %d places; run make format [format]' % (path, count))

@@ -2,10 +2,7 @@
  * keep the promises of query.h, and each refusal must have a message of one line. */
 #include "search/query/query.h"
 
-#define TEXT(literal)                                                                                        \
-    {                                                                                                        \
-        literal, sizeof(literal) - 1                                                                         \
-    }
+#define TEXT(literal) {literal, sizeof(literal) - 1}
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -6,7 +6,7 @@
 
 #define EACH_NODE(node, nodes)                                                                               \
     for (unsigned(node) = 1; (node) < ORIGIN_NODES; (node)++)                                                \
-        if ((nodes) >> (node)&1)
+        if ((nodes) >> (node) & 1)
 
 static uint64_t bit(unsigned node)
 {

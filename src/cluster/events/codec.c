@@ -14,7 +14,7 @@ struct keyspace_event events_read(struct reader *reader)
     struct keyspace_event event;
     const uint64_t class = read_varint(reader);
     reader_require(reader, class && class <= UINT32_MAX);
-    event.class = (uint32_t) class;
+    event.class = (uint32_t)class;
     event.db = read_byte(reader);
     event.name = read_string(reader);
     event.key = read_string(reader);

@@ -123,7 +123,7 @@ struct stream_names {
     struct stream_name {
         uint64_t origin; /* 0: the peer has not introduced it */
         uint16_t alias;  /* this node's; 0: it has to be looked up */
-    } * of;
+    } *of;
 };
 
 /* Reads a peer's alias, and rewrites it in place, like a dot. */

@@ -94,10 +94,10 @@ static void put_name(const struct explanation *e, enum item_type type, struct sl
 
 static bool put_cell(void *context, enum item_type type, struct slice name, struct cell *cell)
 {
-    static const char *const verbs[] = {
-        [CELL_VALUE] = "  written",   [CELL_ELEMENT] = "  inserted", [CELL_EDIT] = "  edited",
-        [CELL_SUM] = "  incremented", [CELL_TAKEN] = "  reset",      [CELL_TOMBSTONE] = "  deleted",
-        [CELL_GROUP] = "  changed"};
+    static const char *const verbs[] = {[CELL_VALUE] = "  written", [CELL_ELEMENT] = "  inserted",
+                                        [CELL_EDIT] = "  edited",   [CELL_SUM] = "  incremented",
+                                        [CELL_TAKEN] = "  reset",   [CELL_TOMBSTONE] = "  deleted",
+                                        [CELL_GROUP] = "  changed"};
     struct explanation *e = context;
     bool has_any = is_unsettled(e, cell->expiry.dot);
     for (uint32_t i = 0; i < cell->count; i++) has_any |= is_unsettled(e, cell->entries[i].dot);

@@ -52,9 +52,9 @@ static void run(struct command_context *ctx, struct query query)
 
 static void reply_type(struct json_call *call, const struct json_match *match, const void *arguments)
 {
-    static const char *const names[] = {
-        [JSON_NULL] = "null",     [JSON_BOOLEAN] = "boolean", [JSON_NUMBER] = "number",
-        [JSON_STRING] = "string", [JSON_ARRAY] = "array",     [JSON_OBJECT] = "object"};
+    static const char *const names[] = {[JSON_NULL] = "null",     [JSON_BOOLEAN] = "boolean",
+                                        [JSON_NUMBER] = "number", [JSON_STRING] = "string",
+                                        [JSON_ARRAY] = "array",   [JSON_OBJECT] = "object"};
     const enum json_kind kind = json_node_kind(match->node);
     const bool is_integer =
         kind == JSON_NUMBER && json_number_read(json_text_of(call, match->node)).is_integer;

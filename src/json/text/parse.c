@@ -201,7 +201,7 @@ HOT const char *skip_space(const char *at, const char *end)
 HOT char next_token(struct parser *parser, const char **at)
 {
     const char *from = *at;
-    if (LIKELY(from<parser->end && * from> ' ')) return *from;
+    if (LIKELY(from < parser->end && *from > ' ')) return *from;
     *at = skip_space(from, parser->end);
     omit(parser, from, *at);
     return peek(parser, *at);

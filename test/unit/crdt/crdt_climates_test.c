@@ -356,7 +356,7 @@ static void plan_list(struct plan *plan, enum verb verb)
         bool pushes_two = draw(3) == 0;
         for (int i = 0; i <= pushes_two; i++)
             add_act(plan, ACT_INSERT, 0)->place = is_left ? AT_HEAD : AT_TAIL;
-        say(plan, pushes_two ? "%cPUSH %s %d %d" : "%cPUSH %s %d", "RL"[is_left], plan -> name, first,
+        say(plan, pushes_two ? "%cPUSH %s %d %d" : "%cPUSH %s %d", "RL"[is_left], plan->name, first,
             first + 1);
         return;
     }
@@ -379,7 +379,7 @@ static void plan_list(struct plan *plan, enum verb verb)
         say(plan, "LTRIM %s 0 %d", plan->name, rank);
     } else {
         add_act(plan, ACT_REMOVE, element);
-        if (verb == POP) say(plan, "%cPOP %s", "RL"[is_left], plan -> name);
+        if (verb == POP) say(plan, "%cPOP %s", "RL"[is_left], plan->name);
         if (verb == LREM) say(plan, "LREM %s 0 %s", plan->name, content.text);
     }
 }

@@ -6,10 +6,7 @@
 #include <stdio.h>
 #include <cmocka.h>
 
-#define TEXT(literal)                                                                                        \
-    {                                                                                                        \
-        literal, sizeof(literal) - 1                                                                         \
-    }
+#define TEXT(literal) {literal, sizeof(literal) - 1}
 
 static struct schema_field fields[] = {
     {.name = TEXT("t"), .kind = FIELD_TEXT, .flags = FIELD_INDEXEMPTY},

@@ -131,9 +131,9 @@ enum item_type short_type(struct slice bytes)
 
 void short_expand(const struct short_change *from, struct change *change, struct cell *cell)
 {
-    static const uint8_t scopes[] = {
-        [SHORT_SET] = CHANGE_KEY,   [SHORT_WRITE] = CHANGE_CELLS, [SHORT_EXPIRING] = CHANGE_CELLS,
-        [SHORT_PUSH] = CHANGE_ADDS, [SHORT_POP] = CHANGE_RANGE,   [SHORT_ADD] = CHANGE_RUNS};
+    static const uint8_t scopes[] = {[SHORT_SET] = CHANGE_KEY,        [SHORT_WRITE] = CHANGE_CELLS,
+                                     [SHORT_EXPIRING] = CHANGE_CELLS, [SHORT_PUSH] = CHANGE_ADDS,
+                                     [SHORT_POP] = CHANGE_RANGE,      [SHORT_ADD] = CHANGE_RUNS};
     struct reader expiry = reader_of(from->expiry);
     struct cell_entry entry = {.kind = CELL_VALUE, .dot = from->dot, .value = from->value};
     *change = (struct change){.dot = from->dot,
