@@ -30,7 +30,7 @@ sim-home: build/weft-sim
 sim-determinism: COUNT ?= 100
 sim-determinism: deps-dev build/weft-sim
 	$(Q)$(MAKE) MODE=sim-O0 build/sim-O0/weft-sim
-	$(Q)$(MAKE) MODE=sim-clang CC=clang build/sim-clang/weft-sim
+	$(Q)$(MAKE) MODE=sim-clang CC=clang-22 build/sim-clang/weft-sim
 	$(PY) test/sim/determinism.py --first-seed $(SEED) --count $(COUNT)
 
 #: coverage            measure the lines and branches that COUNT=100 seeds reach, alone and with the unit tests

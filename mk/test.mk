@@ -182,7 +182,7 @@ spin: deps-test-all ; $(PY) test/spin/run.py --long
 FUZZ_SECONDS ?= 60
 FUZZERS := $(patsubst test/fuzz/%_fuzz.c,%,$(wildcard test/fuzz/*_fuzz.c))
 #: fuzz                run each fuzzer for FUZZ_SECONDS=60
-fuzz: deps-dev ; $(Q)$(MAKE) MODE=fuzz CC=clang $(FUZZERS:%=fuzz-%)
+fuzz: deps-dev ; $(Q)$(MAKE) MODE=fuzz CC=clang-22 $(FUZZERS:%=fuzz-%)
 fuzz-%: build/fuzz/%_fuzz
 	mkdir -p build/fuzz/corpus/$* test/fuzz/seeds/$*
 	$< -max_total_time=$(FUZZ_SECONDS) -print_final_stats=1 -verbosity=0 -artifact_prefix=build/fuzz/$*- \

@@ -112,7 +112,7 @@ class Deps(unittest.TestCase):
         self.assertEqual([word for word in self.on_debian()[1][-1] if 'http' in word], ['libhttp-parser-dev'])
 
     def test_only_the_slow_tests_install_large_packages(self):
-        large = {'radosgw', 'ceph-osd', 'chromium', 'prometheus', 'npm', 'clang-tidy'}
+        large = {'radosgw', 'ceph-osd', 'chromium', 'prometheus', 'clang-tidy-22'}
         quick, slow = (set(self.on_debian(purpose=purpose)[1][-1]) for purpose in ('test', 'test-all'))
         self.assertIn('libcmocka-dev', quick)
         self.assertEqual(quick & large, set())

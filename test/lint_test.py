@@ -1,5 +1,6 @@
 """tools/lint in a small repository of its own: which files it checks, and that each linter can fail it."""
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -27,7 +28,7 @@ class LintTest(unittest.TestCase):
     def setUp(self):
         self.root = tempfile.mkdtemp(prefix='weft-lint-')
         self.addCleanup(shutil.rmtree, self.root)
-        for name in ('.clang-tidy', '.flake8', '.eslintrc.json', 'mypy.ini'):
+        for name in ('.clang-tidy', '.flake8', 'mypy.ini'):
             shutil.copy(os.path.join(ROOT, name), self.root)
         # mypy needs seconds to read the standard library's types unless it has them cached.
         os.makedirs(os.path.join(ROOT, 'build', 'mypy'), exist_ok=True)
@@ -36,7 +37,7 @@ class LintTest(unittest.TestCase):
         self.git('init', '-q')
         self.write({'src/old.h': OLD_HEADER, 'src/base/a.h': '', 'src/base/b.h': '', 'test/old.py': script('old')})
         self.commit()
-        self.release = self.git('rev-parse', 'HEAD').strip()
+        self.release = self.last_release = self.git('rev-parse', 'HEAD').strip()
 
     def git(self, *args):
         return subprocess.check_output(['git', '-c', 'user.name=test', '-c', 'user.email=test@localhost', *args],
@@ -59,8 +60,8 @@ class LintTest(unittest.TestCase):
 
     def lint(self, status, *files):
         done = subprocess.run([sys.executable, os.path.join(ROOT, 'tools/lint/lint.py'), '--release', self.release,
-                               *files], cwd=self.root, env=self.env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                              text=True)
+                               '--since', self.last_release, *files], cwd=self.root, env=self.env,
+                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         self.assertEqual(done.returncode, status, done.stdout)
         return done.stdout
 
@@ -73,7 +74,7 @@ class LintTest(unittest.TestCase):
                     'test/new.js': 'console.log(process.argv?.[2] ?? misspelt);\n'})
         output = self.lint(1)
         for finding in (r'src/new\.c.*NullDereference', r'src/new\.h.*macro-parentheses', r'test/new\.py.*F401',
-                        r'tools/new\.py.*no-untyped-def', r'tools/run.*SC2086', r'test/new\.js.*no-undef'):
+                        r'tools/new\.py.*no-untyped-def', r'tools/run.*SC2086', r'test/new\.js\n.*no-undef'):
             self.assertRegex(output, finding)
         self.assertNotRegex(output, r'test/new\.py.*no-untyped-def')
         self.assertIn('6 files checked, findings of clang-tidy, eslint, flake8, mypy, shellcheck', output)
@@ -114,6 +115,25 @@ class LintTest(unittest.TestCase):
         self.assertIn('test/old.py:1', output)
         self.assertIn('test/copy.py:1', output)
         self.assertNotIn('test/moved.py', output)
+
+    def test_only_files_that_differ_from_the_last_release_are_checked(self):
+        self.commit({f'test/{name}.py': script(name) for name in ('same', 'committed', 'edited', 'moved')})
+        self.last_release = self.git('rev-parse', 'HEAD').strip()
+        self.assertIn('0 files checked', self.lint(0))
+        self.commit({'test/committed.py': script('other'), 'test/old.py': script('old', 1), 'test/moved.py': None,
+                     'test/there.py': script('moved')})
+        self.write({'test/edited.py': script('again'), 'test/untracked.py': script('untracked')})
+        changed = {'committed', 'edited', 'there', 'untracked'}
+        for words, expected in (((), changed), (['--all'], changed | {'same'}), (['--long'], changed | {'same'}),
+                                (['test/same.py'], {'same'})):
+            self.assertEqual(set(re.findall(r'test/(\w+)\.py:1:', self.lint(1, *words))), expected, words)
+        self.last_release = '1234567'
+        self.assertIn('commit 1234567 is not in the git history', self.lint(2))
+
+    def test_current_c_and_javascript_are_understood(self):
+        self.write({'src/new.c': 'constexpr int ONE = 1;\nint f(int *p) { return p != nullptr ? ONE : 0; }\n',
+                    'test/new.mjs': 'await using file = await import(process.argv[2]);\nconsole.log(file);\n'})
+        self.assertIn('2 files checked, clean', self.lint(0))
 
     def test_named_files(self):
         self.write({'test/bad.sh': '#!/bin/sh\nls $1\n', 'test/good.sh': '#!/bin/sh\nls "$1"\n'})

@@ -28,11 +28,12 @@ run="$build redis-tools"
 test="$run libcmocka-dev libfuse3-dev libfaketime redis-server python3-redis python3-yaml tcl tcl-tls"
 test="$test iproute2 procps openssl curl git"
 s3="radosgw ceph-mon ceph-osd openssl"
-lint="git clang-tidy clang-format flake8 mypy shellcheck eslint"
-all="$test $s3 $lint chromium nodejs npm spin prometheus python3-prometheus-client python3-pytest"
+lint="git clang-tidy-22 clang-format-22 flake8 mypy shellcheck"
+# Node.js is not listed, because Debian's is too old. test/support/npm.py checks for it.
+all="$test $s3 $lint chromium spin prometheus python3-prometheus-client python3-pytest"
 all="$all ruby-sidekiq python3-celery python3-rq"
 all="$all php-cli php-redis php-illuminate-queue php-illuminate-redis php-illuminate-cache php-illuminate-events"
-dev="$test clang-format clang"
+dev="$test clang-format-22 clang-22 libclang-rt-22-dev"
 scan="$build openssl testssl.sh"
 case "${1:-build}" in
 build) want=$build ;;
@@ -77,9 +78,8 @@ list_missing() {
     for package in $want; do
         case " $have " in *" $package "*) continue ;; esac
         case $package in
-        make | npm | clang | clang-format) program=$package ;;
+        make | clang*-22) program=$package ;;
         pkgconf) program=pkg-config ;;
-        nodejs) program=node ;;
         redis-tools) program=redis-cli ;;
         *) program= ;;
         esac

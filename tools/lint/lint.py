@@ -1,8 +1,11 @@
 #!/usr/bin/python3
-"""Runs clang-tidy, flake8, mypy, shellcheck and eslint on the files that were added after release 0.1.0.
+"""Runs clang-tidy, flake8, mypy, shellcheck and eslint on the files that differ from the last release.
 
-Run it from the repository's root, usually as `make lint` or `make lint FILES='a.c b.py'`. Telling new files from
-released ones needs the git history. Without it, named files are checked, and a run without names is an error.
+Run it from the repository's root, usually as `make lint` or `make lint FILES='a.c b.py'`. Files that were in release
+0.1.0 are exempt. Choosing the files needs the git history. Without it, named files are checked, and a run without names
+is an error.
+
+A change of a header or of a linter's configuration can cause findings in unchanged files. --all finds those.
 
 Exit status: 0 if nothing was found, 1 after findings, 2 if the check could not be made.
 """
@@ -17,10 +20,15 @@ from dataclasses import dataclass
 import released
 import verdicts
 
+ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+sys.path.append(os.path.join(ROOT, 'test', 'support'))
+import npm  # noqa: E402
+from releases import COMMITS, LAST  # noqa: E402
+
 LANGUAGES = {'.c': 'c', '.h': 'c', '.py': 'python', '.sh': 'shell', '.js': 'javascript', '.mjs': 'javascript'}
 INTERPRETERS = {rb'\bpython3?\b': 'python', rb'\b(ba|da)?sh\b': 'shell', rb'\bnode\b': 'javascript'}
-LIBRARIES = os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'libraries.sh')
-C_FLAGS = ('-xc -std=gnu17 -Isrc -I. -Ibuild/gen -isystem /usr/include/fuse3 -D_GNU_SOURCE -DWEFT_DEBUG=1 '
+LIBRARIES = os.path.join(ROOT, 'tools', 'libraries.sh')
+C_FLAGS = ('-xc -std=gnu23 -Isrc -I. -Ibuild/gen -isystem /usr/include/fuse3 -D_GNU_SOURCE -DWEFT_DEBUG=1 '
            '-Wno-everything ' + subprocess.run([LIBRARIES, 'cflags'], stdout=subprocess.PIPE, text=True).stdout).split()
 # The static analyzer explores each function's paths until it has used up this budget. Its default, 225,000, takes five
 # times as long.
@@ -46,6 +54,13 @@ def language_of(path: str) -> str | None:
     return next((language for pattern, language in INTERPRETERS.items() if re.search(pattern, first)), None)
 
 
+def install_eslint() -> list[str]:
+    """Returns its command. Debian's eslint cannot parse current JavaScript, so it comes from npm."""
+    into = os.path.join(ROOT, 'build', 'eslint')
+    npm.install(os.path.join(ROOT, 'tools', 'lint', 'eslint'), into)
+    return [into + '/node_modules/.bin/eslint', '--config', into + '/eslint.config.js', '--max-warnings=0']
+
+
 def plan_jobs(files: dict[str, str], is_long: bool) -> list[Job]:
     """The linter runs for {path: language}."""
     def written_in(language: str) -> list[str]:
@@ -57,16 +72,17 @@ def plan_jobs(files: dict[str, str], is_long: bool) -> list[Job]:
     for directory in sorted({os.path.dirname(path) for path in typed}):
         paths = [path for path in typed if os.path.dirname(path) == directory]
         jobs.append(Job('mypy', [sys.executable, '-m', 'mypy', '--config-file', 'mypy.ini', *paths]))
-    for linter, language, command in (('flake8', 'python', [sys.executable, '-m', 'flake8', '--jobs=1']),
-                                      ('shellcheck', 'shell', ['shellcheck', '--external-sources', '--format=gcc']),
-                                      ('eslint', 'javascript', ['eslint', '--format=unix', '--max-warnings=0'])):
-        if written_in(language):
-            jobs.append(Job(linter, command + written_in(language)))
+    if python := written_in('python'):
+        jobs.append(Job('flake8', [sys.executable, '-m', 'flake8', '--jobs=1', *python]))
+    if shell := written_in('shell'):
+        jobs.append(Job('shellcheck', ['shellcheck', '--external-sources', '--format=gcc', *shell]))
+    if javascript := written_in('javascript'):
+        jobs.append(Job('eslint', install_eslint() + javascript))
     # A header is checked as a file of its own, so it has to include what it uses.
     budget = [] if is_long else SHORT_ANALYSIS
     for path in written_in('c'):
         simulated = ['-DWEFT_SIM=1'] if path.startswith('sim/') else []
-        jobs.append(Job('clang-tidy', ['clang-tidy', '--quiet', *budget, path, '--', *C_FLAGS, *simulated]))
+        jobs.append(Job('clang-tidy', ['clang-tidy-22', '--quiet', *budget, path, '--', *C_FLAGS, *simulated]))
     return jobs
 
 
@@ -84,12 +100,10 @@ def drop_findings_in(exempt: set[str], output: str) -> str:
 
 def run_job(job: Job, exempt: set[str]) -> str:
     """Returns what the linter found, or why it failed; nothing if the files are clean."""
-    # Debian's eslint finds its modules without help only under Debian's own build of Node.js.
-    environment = dict(os.environ, NODE_PATH='/usr/share/nodejs')
     try:
-        done = subprocess.run(job.command, capture_output=True, text=True, errors='replace', env=environment)
+        done = subprocess.run(job.command, capture_output=True, text=True, errors='replace')
     except FileNotFoundError:
-        return f'{job.linter} is not installed: run tools/deps.sh lint\n'
+        return f'{job.command[0]} is not installed: run tools/deps.sh lint\n'
     if done.returncode == 0:
         return ''
     if job.linter == 'clang-tidy' and done.returncode == 1 and CLANG_DIAGNOSTIC.match(done.stdout):
@@ -110,9 +124,11 @@ def run_unless_clean(job: Job, exempt: set[str]) -> str:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument('--release', default=released.RELEASE, help='the commit whose files are exempt')
-    parser.add_argument('--long', action='store_true', help="give clang-tidy's static analyzer its whole budget")
-    parser.add_argument('files', nargs='*', help='check only these (default: all new files)')
+    parser.add_argument('--release', default=COMMITS['0.1.0'], help='the commit whose files are exempt')
+    parser.add_argument('--since', default=COMMITS[LAST], help='check the files that differ from this commit')
+    parser.add_argument('--all', action='store_true', help='check all files that are not exempt')
+    parser.add_argument('--long', action='store_true', help='--all, with the whole budget for the static analyzer')
+    parser.add_argument('files', nargs='*', help='check only these')
     options = parser.parse_args()
     named = {os.path.relpath(path) for path in options.files}
     for path in named:
@@ -120,9 +136,11 @@ def main() -> int:
             parser.error(f'{path} is not a file')
     try:
         exempt, new = released.split_files(options.release)
-    except released.NoHistory:
+        if not (named or options.all or options.long):
+            new -= released.unchanged_since(options.since)
+    except released.NoHistory as commit:
         if not named:
-            print(f'lint: cannot tell which files are new, because commit {options.release} is not in the git history. '
+            print(f'lint: cannot tell which files are new, because commit {commit} is not in the git history. '
                   'Use a full clone (git fetch --unshallow), or name the files: make lint FILES=...', file=sys.stderr)
             return 2
         exempt, new = set(), set()

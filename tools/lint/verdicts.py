@@ -1,7 +1,7 @@
 """Remembers the C files in which clang-tidy has found nothing, since it takes seconds for each.
 
 A verdict is an empty file in ~/.cache/weft-lint. Its name is a hash of all that the verdict depends on: the command,
-clang-tidy's version and configuration, the exempt files, and the text of the file and of everything that it includes.
+clang-tidy's version and configuration, the text of the file and of all that it includes, and which of those are exempt.
 """
 import contextlib
 import functools
@@ -23,9 +23,9 @@ def _output(*command: str) -> str:
 
 
 @functools.cache
-def _settings(directory: str) -> str:
+def _settings(program: str, directory: str) -> str:
     any_file = os.path.join(directory, 'any.c')
-    return _output('clang-tidy', '--version') + _output('clang-tidy', '--dump-config', any_file, '--')
+    return _output(program, '--version') + _output(program, '--dump-config', any_file, '--')
 
 
 def marker(command: list[str], exempt: set[str]) -> pathlib.Path | None:
@@ -33,8 +33,9 @@ def marker(command: list[str], exempt: set[str]) -> pathlib.Path | None:
     path, _, *flags = command[command.index('--') - 1:]
     try:
         rule = _output('cc', '-M', *flags, path)
-        inputs = [(name, _digest(name)) for name in rule.replace('\\\n', ' ').split()[1:]]
-        key = repr((command, _settings(os.path.dirname(path)), sorted(exempt), inputs))
+        names = rule.replace('\\\n', ' ').split()[1:]
+        inputs = [(name, _digest(name), os.path.relpath(name) in exempt) for name in names]
+        key = repr((command, _settings(command[0], os.path.dirname(path)), inputs))
     except (OSError, subprocess.CalledProcessError):
         return None
     return DIRECTORY / hashlib.sha256(key.encode()).hexdigest()
