@@ -3,6 +3,7 @@ conda-forge's packages, and npm's lock files. These tests download nothing.
 
     test/counted.py test/sources_test.py
 """
+import json
 import pathlib
 import re
 import subprocess
@@ -14,6 +15,7 @@ from unittest import mock
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 sys.path[:0] = [str(ROOT / 'test' / name) for name in ('', 'support', 'client_suites')]
 import libraries  # noqa: E402
+import npm  # noqa: E402
 from runner import suites  # noqa: E402
 
 STABLE = {'bookworm', 'bookworm-security', 'trixie', 'trixie-security'}
@@ -67,6 +69,35 @@ class Sources(unittest.TestCase):
             for make in libraries.MODULE_SUITES.values():
                 make()
         self.assertEqual({call.args[0] for call in archive.method_calls}, {'trixie'})
+
+    def test_npm_packages_are_fixed_and_require_current_node(self):
+        paths = [path for top in ('test', 'tools') for path in (ROOT / top).rglob('package.json')
+                 if 'node_modules' not in path.parts]
+        self.assertTrue(paths)
+        for path in paths:
+            package = json.loads(path.read_text())
+            locked = json.loads(path.with_name('package-lock.json').read_text())['packages']
+            self.assertEqual(package.get('engines'), {'node': '>=%d' % npm.NODE_MAJOR}, path)
+            for name, version in package['dependencies'].items():
+                self.assertEqual(version.rpartition('@')[2], locked['node_modules/' + name]['version'], path)
+            self.assertEqual([name for name, entry in locked.items() if 'resolved' in entry], [], path)
+
+    def test_an_old_or_missing_node_gets_one_line(self):
+        with tempfile.TemporaryDirectory() as directory, mock.patch.dict('os.environ', PATH=directory):
+            def provide(name, version):
+                pathlib.Path(directory, name).write_text('#!/bin/sh\necho %s\n' % version)
+                pathlib.Path(directory, name).chmod(0o755)
+
+            def refused(problem):
+                with self.assertRaisesRegex(SystemExit, r'\A.*Node\.js 26.*%s.*nodejs\.org.*\Z' % problem):
+                    npm.install(directory, directory + '/into')
+            refused('node is not on the PATH')
+            provide('node', 'v18.20.4')
+            refused('npm is not on the PATH')
+            provide('npm', '9.2.0')
+            refused('node is v18.20.4')
+            provide('node', 'v26.0.0')
+            npm.require_node()
 
     def test_nothing_else_names_a_moving_source(self):
         releases = r'''forky|valkey9-debian|-backports|(unpack\w*\(\s*|RELEASE = )['"](sid|testing|unstable|stable)\b'''

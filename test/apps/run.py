@@ -19,7 +19,6 @@ it is.
 import argparse
 import concurrent.futures
 import contextlib
-import filecmp
 import glob
 import os
 import shutil
@@ -31,6 +30,7 @@ import time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path[:0] = [os.path.join(HERE, '..', 'support'), os.path.join(HERE, '..', 'tcl')]
+import npm  # noqa: E402
 import server as servers  # noqa: E402
 import suite  # noqa: E402
 import topologies  # noqa: E402
@@ -39,14 +39,6 @@ SHARDS = (1, 4)
 APP_S = 300
 HOME_KEYS = '@bullmq @celery *.reply.celery.pidbox* @redlock @rq @sidekiq limit:*'
 STARTS = {'js': ['node', 'app.js'], 'py': [sys.executable, 'app.py'], 'rb': ['ruby', 'app.rb'], 'c': ['./app']}
-
-
-def install_npm(into):
-    lock, done = os.path.join(into, 'package-lock.json'), os.path.join(into, 'installed-lock.json')
-    if not (os.path.exists(done) and filecmp.cmp(lock, done, False)):
-        subprocess.run(['npm', 'ci', '--no-audit', '--no-fund', '--ignore-scripts'], cwd=into, check=True, timeout=300,
-                       stdout=subprocess.DEVNULL)
-        shutil.copy(lock, done)
 
 
 def compile_c(into):
@@ -62,7 +54,7 @@ def install(name, under='apps'):
     into = os.path.join(servers.ROOT, 'build', under, name)
     shutil.copytree(os.path.join(HERE, name), into, dirs_exist_ok=True)
     if os.path.exists(os.path.join(into, 'package.json')):
-        install_npm(into)
+        npm.install(os.path.join(HERE, name), into)
     elif os.path.exists(os.path.join(into, 'app.c')):
         compile_c(into)
     return into

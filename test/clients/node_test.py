@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""ioredis and node-redis (RESP2 and RESP3): installs what node/package-lock.json names, then runs node/*_test.js.
+"""ioredis and node-redis, in RESP2 and RESP3: installs what node/package-lock.json names, then runs node/*_test.js.
 
 The packages go into build/client-node (never into the source tree); an installation that is there is used as it is.
 """
@@ -15,7 +15,7 @@ import server as servers  # noqa: E402
 from npm import install  # noqa: E402
 import topologies  # noqa: E402
 
-RUNS = [('ioredis_test.js',), ('node_redis_test.js', '2'), ('node_redis_test.js', '3')]
+RUNS = [('ioredis_test.js', '2'), ('ioredis_test.js', '3'), ('node_redis_test.js', '2'), ('node_redis_test.js', '3')]
 
 
 def main():
@@ -28,7 +28,7 @@ def main():
     try:
         install(os.path.join(HERE, 'node'), into)
     except (OSError, subprocess.SubprocessError) as e:
-        print('FAILED: npm could not install the clients (apt-get install nodejs npm): %s\n0 passed, 1 failed' % e)
+        print('FAILED: npm could not install the clients: %s\n0 passed, 1 failed' % e)
         return 1
     passed = failed = 0
     env = dict(os.environ, WEFT_TEST_MERGES='yes' * (options.topology in topologies.MERGING))

@@ -9,13 +9,11 @@ hour, on a fast clock. `hour` keeps a page open on the real clock, for WEFT_CONS
 Screenshots stay in build/console-test/; those of docs/ are made by `pictures`.
 """
 import contextlib
-import filecmp
 import gzip
 import json
 import os
 import random
 import resource
-import shutil
 import socket
 import subprocess
 import sys
@@ -25,6 +23,7 @@ import time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(os.path.dirname(HERE), 'support'))
+import npm  # noqa: E402
 import server as servers  # noqa: E402
 import web  # noqa: E402
 from cluster import Cluster  # noqa: E402
@@ -40,13 +39,7 @@ suite = Suite('web console')
 
 def browse(parts, s, timeout_s=3000, **more):
     """Runs these parts of browser.js against the server."""
-    lock, installed = os.path.join(HERE, 'package-lock.json'), os.path.join(OUT, 'node_modules', 'lock.json')
-    if not (os.path.exists(installed) and filecmp.cmp(lock, installed, False)):
-        os.makedirs(OUT, exist_ok=True)
-        for name in ('package.json', 'package-lock.json'):
-            shutil.copy(os.path.join(HERE, name), OUT)
-        subprocess.run(['npm', 'ci', '--silent', '--no-audit', '--ignore-scripts'], cwd=OUT, check=True, timeout=300)
-        shutil.copy(lock, installed)
+    npm.install(HERE, OUT)
     given = dict(parts=os.environ.get('WEFT_CONSOLE_PARTS', parts).split(), port=s.port, pid=s.pid, full=IS_FULL,
                  url='%s://127.0.0.1:%d/' % ('https' if 'trusted' in more else 'http', s.http_port), **more)
     done = subprocess.run(['node', os.path.join(HERE, 'browser.js'), json.dumps(given)], cwd=OUT,
@@ -111,6 +104,7 @@ def files(t):
 
 @suite.test
 def axis_labels(t):
+    npm.require_node()
     done = subprocess.run(['node', os.path.join(HERE, 'ticks_test.mjs')], env=dict(os.environ, TZ='Asia/Kolkata'))
     equal(done.returncode, 0, 'ticks_test.mjs')
 

@@ -17,6 +17,9 @@ import sys
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.dirname(os.path.dirname(HERE))
+sys.path.insert(0, os.path.join(ROOT, 'test', 'support'))
+import npm  # noqa: E402
+
 OUT = os.path.join(ROOT, 'build', 'trace-page')
 FIXTURE = os.path.join(OUT, 'trace_fixture')
 SOURCES = ['test/sim/trace_fixture.c', 'sim/trace/trace.c', 'sim/trace/store.c', 'sim/trace/text.c', 'sim/trace/html.c',
@@ -270,18 +273,6 @@ def simulated():
                         for lane in lanes.values() for a, b in zip(lane, lane[1:])))
 
 
-def install():
-    lock = os.path.join(HERE, 'node', 'package-lock.json')
-    done = os.path.join(OUT, 'installed-lock.json')
-    if not (os.path.isdir(os.path.join(OUT, 'node_modules')) and os.path.exists(done)
-            and filecmp.cmp(lock, done, False)):
-        for name in ('package.json', 'package-lock.json'):
-            shutil.copy(os.path.join(HERE, 'node', name), OUT)
-        subprocess.run(['npm', 'ci', '--no-audit', '--no-fund', '--ignore-scripts'], cwd=OUT, check=True, timeout=300)
-        shutil.copy(lock, done)
-    shutil.copy(os.path.join(HERE, 'node', 'page_test.js'), OUT)
-
-
 def main():
     words = sys.argv[1:]
     os.makedirs(OUT, exist_ok=True)
@@ -295,12 +286,12 @@ def main():
     print('files: %d checks held, %d did not' % (passed, failed), flush=True)
     if '--files-only' not in words:
         try:
-            install()
+            npm.install(os.path.join(HERE, 'node'), OUT)
             done = subprocess.run(['node', 'page_test.js'] + words, cwd=OUT, stdout=subprocess.PIPE,
                                   stderr=subprocess.STDOUT, timeout=900)
             text = done.stdout.decode('utf-8', 'replace')
         except (OSError, subprocess.SubprocessError) as e:
-            text = 'FAILED: no page test (tools/deps.sh test-all installs nodejs, npm, chromium): %s' % e
+            text = 'FAILED: no page test (tools/deps.sh test-all installs chromium): %s' % e
         print(text.strip(), flush=True)
         count = re.search(r'^(\d+) passed, (\d+) failed\s*\Z', text, re.M)
         passed += int(count.group(1)) if count else 0

@@ -77,7 +77,7 @@ class Statsd(Receiver):
             json.dump({'address': '127.0.0.1', 'port': self.port, 'mgmt_address': '127.0.0.1',
                        'mgmt_port': self.port + 1, 'flushInterval': 200, 'deleteCounters': True,
                        'keyNameSanitize': False, 'backends': [os.path.join(NODE, 'backend.js')]}, f)
-        return ['node', 'node_modules/statsd/stats.js', config]
+        return ['node', 'statsd.js', config]
 
     def values(self):
         """{(name, tags): value}: counters summed over all flushes, gauges as they were last."""

@@ -5,7 +5,6 @@ const Redis = require('ioredis')
 const redis = require('redis')
 const Redlock = require('redlock')
 const session = require('express-session')
-const { RedisStore } = require('connect-redis')
 const { RateLimiterRedis } = require('rate-limiter-flexible')
 
 const port = Number(process.argv[2])
@@ -52,6 +51,7 @@ async function locks () {
 }
 
 async function sessions () {
+  const { RedisStore } = await import('connect-redis')
   const client = await redis.createClient({ url: 'redis://127.0.0.1:' + port }).connect()
   const store = new RedisStore({ client, prefix: 'session:', ttl: 1000 })
   const call = (name, ...words) => new Promise((resolve, reject) =>

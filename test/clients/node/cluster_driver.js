@@ -82,8 +82,8 @@ async function valkeyGlide() {
 
 const openers = {
     ioredis,
-    'node-redis 5': () => nodeRedis(require('redis'), {}),
-    'node-redis 6': () => nodeRedis(require('redis-6'), {
+    'node-redis 5': () => nodeRedis(require('redis-5'), {}),
+    'node-redis 6': () => nodeRedis(require('redis'), {
         topologyRefreshOnReconnectionAttemptStrategy: 100, defaults: { disableOfflineQueue: true },
     }),
     glide: valkeyGlide,

@@ -1,9 +1,10 @@
-// ioredis: node ioredis_test.js PORT
+// ioredis, with RESP2 or RESP3: node ioredis_test.js PORT 2|3
 'use strict';
 const { test, run, rejects, until, assert } = require('./frame');
 const Redis = require('ioredis');
 const port = Number(process.argv[2]);
-const make = (more) => new Redis({ port, host: '127.0.0.1', ...more });
+const protocol = Number(process.argv[3]);
+const make = (more) => new Redis({ port, host: '127.0.0.1', protocol, ...more });
 
 test('strings, expiry, numbers', async ({ r }) => {
     assert.equal(await r.set('k', 'v', 'EX', 100), 'OK');
@@ -121,7 +122,7 @@ test('automatic pipelining', async () => {
     a.disconnect();
 });
 
-run(`ioredis ${require('ioredis/package.json').version}`, async () => {
+run(`ioredis ${require('ioredis/package.json').version}, RESP${protocol}`, async () => {
     const r = make();
     const other = make();
     await r.flushall();
