@@ -23,12 +23,22 @@ Since 0.4.0, where the first three groups also have JSON documents and Bloom fil
     partitioned-N
     edited-N, acl-file-N                    two members, of which one has read an edited configuration or ACL file
     compacted-N                             two members, of which the first has compacted with and without the other
+Since 0.5.0, where all that have documents also have marked writes, search indexes and aliases:
+    created-N                               two members with concurrent creations of documents in their snapshots
+    sites-N                                 a named cluster with a factor of 1, and two sites of unequal size
+    imported-N                              two members that were emptied and imported a file, and the third's old disk
+    detached                                a replica that was promoted by REPLICAOF NO ONE
+    load-single, load-single-archive,       two loads, the first before a snapshot, and later writes
+    load-consistent-N, load-partitioned-N
+    interrupted, interrupted-N              a server, and two members, killed in the middle of a load
+    following                               a server whose load follows a primary with a password
 
 record_upgrade.py has added loaded-*, causal-N, full-cache-N and unequal-*: clusters of 0.1.0 that stopped under load,
 when full, or with unequal disks, and doubt-N: members of 0.3.0 that had reached maxmemory under noeviction. version-3/
 and version-4/ are from the builds that introduced those record versions, between 0.1.0 and 0.2.0.
 """
 import argparse
+import contextlib
 import json
 import os
 import pathlib
@@ -43,22 +53,27 @@ import formats
 import history
 import names
 import stored
+import loads
+import masters
 import server as servers
 import topologies
 from archives import archived
-from cluster import Cluster, config_file
-from harness import Suite, true, wait_until
+from cluster import QUICK, Cluster, at_once, config_file
+from harness import Suite, all_same, true, wait_for, wait_until
 from homes import change, insist
 from placement import set_factor
-from queries import play
+from queries import play, wait_info
 from releases import end, server_of_commit
 from shared_settings import SHARED, split, wait_login
+from sites import named
 
 suite = Suite('record the fixtures of a release')
-CREATE = history.CREATE + history.CREATE_NEWER + history.CREATE_MODULES
-CHANGE = history.CHANGE + history.CHANGE_NEWER + history.CHANGE_MODULES
-TOPOLOGY_CREATE = history.CREATE_SMALL + history.CREATE_NEWER + history.CREATE_MODULES
-TOPOLOGY_CHANGE = history.CHANGE_NEWER + history.CHANGE_MODULES + history.APART[1]
+CREATE_SINCE_0_2 = history.CREATE_NEWER + history.CREATE_MODULES + history.CREATE_SEARCH
+CHANGE_SINCE_0_2 = history.CHANGE_NEWER + history.CHANGE_MODULES + history.CHANGE_MARKED + history.CHANGE_SEARCH
+CREATE = history.CREATE + CREATE_SINCE_0_2
+CHANGE = history.CHANGE + CHANGE_SINCE_0_2
+TOPOLOGY_CREATE = history.CREATE_SMALL + CREATE_SINCE_0_2
+TOPOLOGY_CHANGE = CHANGE_SINCE_0_2 + history.APART[1]
 # A member's files have its peers' addresses. Nothing listens on this one, so a test finds its peers by its seeds.
 UNUSED_ADDRESS = ['--cluster-announce-ip', '127.0.2.1']
 DURABLE = ['--appendonly', 'yes', '--appendfsync', 'always']
@@ -151,7 +166,7 @@ def cluster(t):
             pack(f'{t.options.release}/cluster-archive', directory, 'bucket')
             members.network.cut(1, 2)
             for node, s in members.nodes.items():
-                play(s, history.APART[node] + history.MODULES_APART[node])
+                play(s, history.APART[node] + history.MODULES_APART[node] + history.MARKED_APART[node])
                 write_expected(f'{t.options.release}/member-{node}.jsonl', stored.contents(s))
             time.sleep(1)
             for node, s in members.nodes.items():
@@ -173,7 +188,7 @@ def cluster_with_a_factor(t):
                    '--archive-interval', '200ms']
         with Cluster(t, 3, DURABLE + UNUSED_ADDRESS + archive + ['--shards', 2], prepare=config_file()) as members:
             one = members.nodes[1]
-            play(one, history.CREATE_SMALL + history.CREATE_NEWER + history.CREATE_MODULES + history.CHANGE)
+            play(one, TOPOLOGY_CREATE + history.CHANGE)
             members.wait_equal()
             for node, s in members.nodes.items():
                 set_factor(members, node, 1)
@@ -184,7 +199,7 @@ def cluster_with_a_factor(t):
             change(members, 2, 'hash:* stream:* only-on-*')
             members.settle(copies=2)
             save(one)
-            play(one, history.CHANGE_NEWER + history.CHANGE_MODULES)
+            play(one, CHANGE_SINCE_0_2)
             for node, commands in history.APART.items():
                 play(members.nodes[node], commands)
             members.wait_equal()
@@ -346,25 +361,162 @@ def single_topology(t):
     pack(f'{t.options.release}/single', s.dir, 'weft-data')
 
 
+def pack_killed(name, members):
+    """Records what a kill of all members would leave, once they hold the same."""
+    members.wait_stable()
+    held = wait_for(lambda: [tuple(stored.contents(s)) for s in members.nodes.values()], all_same, 'their contents')
+    write_expected(name + '.jsonl', held[0])
+    time.sleep(2)   # for the WAL, which no reply waits for
+    with contextlib.ExitStack() as stack:
+        for s in members.nodes.values():
+            stack.enter_context(s.suspended())
+        for node, s in members.nodes.items():
+            pack(f'{name}-{node}', s.dir, 'weft-data')
+
+
+def record_topology(t, name, args, **how):
+    with Cluster(t, 3, UNUSED_ADDRESS + ['--shards', 2, *args], **how) as members:
+        one, two = members.nodes[1], members.nodes[2]
+        play(one, TOPOLOGY_CREATE)
+        members.wait_stable()
+        for s in one, two:
+            save(s)
+        play(two, TOPOLOGY_CHANGE)
+        pack_killed(f'{t.options.release}/{name}', members)
+    t.stop_all()
+
+
 @suite.test
 def cluster_topologies(t):
-    """What a kill of all three members would leave."""
     for topology in topologies.NAMES[1:]:
-        name = f'{t.options.release}/{topology}'
+        record_topology(t, topology, ['--topology', topology])
+
+
+@suite.test
+def sites(t):
+    record_topology(t, 'sites', history.SITES_ARGS, each=named('--cluster-site', history.SITES))
+
+
+@suite.test
+def concurrent_creations(t):
+    with Cluster(t, 2, DURABLE + UNUSED_ADDRESS + ['--shards', 2]) as members:
+        play(members.nodes[1], history.CHANGE_MARKED)
+        members.wait_stable()
+        members.network.cut(1, 2)
+        for node, s in members.nodes.items():
+            play(s, history.MARKED_APART[node])
+            save(s)
+        pack_running(f'{t.options.release}/created', members)
+        members.network.heal()
+        members.wait_equal()
+        write_expected(f'{t.options.release}/created-merged.jsonl', stored.contents(members.nodes[1]))
+
+
+def make_rdb_file(t):
+    s = t.start(['--save-rdb', 'yes'])
+    play(s, history.CREATE_SMALL + history.CREATE_NEWER + history.CREATE_SEARCH)
+    save(s)
+    return pathlib.Path(s.dir, 'weft-data', 'weft.rdb')
+
+
+@suite.test
+def imported(t):
+    name, imports = f'{t.options.release}/imported', {1: ['--import', make_rdb_file(t)], 2: []}
+    with Cluster(t, 3, UNUSED_ADDRESS + ['--shards', 2, '--topology', 'active-active']) as members:
+        old = members.nodes[3]
+        play(old, history.BEFORE_LOAD)
+        members.wait_stable()
+        end(old)
+        pack(name + '-3', old.dir, 'weft-data')
+        for node in 1, 2, 3:
+            members.lose(node)
+        members.first = list(imports)
+        at_once(lambda node: members.add(node, *imports[node], settles=False), imports)
+        members.settle()
+        pack_killed(name, members)
+
+
+@suite.test
+def detached(t):
+    primary = t.start()
+    play(primary, history.CREATE_SEARCH)
+    s = t.start(DURABLE + ['--replicaof', '127.0.0.1', primary.port], shards=2)
+    wait_info(s, master_link_status='up')
+    play(s, [['REPLICAOF', 'NO', 'ONE'], *history.CHANGE_SEARCH])
+    write_expected(f'{t.options.release}/detached.jsonl', stored.contents(s))
+    s.kill()
+    pack(f'{t.options.release}/detached', s.dir, 'weft-data')
+
+
+def load_twice(t, nodes):
+    """Each load replaces keys, a library and an index. All but the last of several nodes save between them."""
+    def load(data):
+        with nodes[0].conn() as c:
+            loads.load(c, data)
+        for s in nodes:
+            wait_info(s, loading=0)
+
+    play(nodes[0], history.BEFORE_LOAD)
+    load(loads.rdb_file(loads.rdb_strings(10)))
+    play(nodes[0], history.BEFORE_LOAD)
+    for s in nodes[:2]:
+        save(s)
+    load(make_rdb_file(t).read_bytes())
+    play(nodes[0], history.CHANGE_NEWER + history.CHANGE_SEARCH + history.APART[1])
+
+
+@suite.test
+def load_into_a_server(t):
+    with tempfile.TemporaryDirectory() as directory:
+        os.mkdir(directory + '/bucket')
+        s = t.start(DURABLE + ['--archive-url', f'file://{directory}/bucket'], shards=2)
+        load_twice(t, [s])
+        write_expected(f'{t.options.release}/load-single.jsonl', stored.contents(s))
+        archived(Cluster.of(s))
+        s.kill()
+        pack(f'{t.options.release}/load-single', s.dir, 'weft-data')
+        pack(f'{t.options.release}/load-single-archive', directory, 'bucket')
+
+
+@suite.test
+def load_into_a_cluster(t):
+    for topology in history.LOAD_TOPOLOGIES:
         with Cluster(t, 3, UNUSED_ADDRESS + ['--shards', 2, '--topology', topology]) as members:
-            one, two, three = members.nodes.values()
-            play(one, TOPOLOGY_CREATE)
-            members.wait_stable()
-            for s in one, two:
-                save(s)
-            play(two, TOPOLOGY_CHANGE)
-            members.wait_stable()
-            write_expected(name + '.jsonl', stored.contents(two))
-            time.sleep(2)   # for the WAL, which no reply waits for
-            with one.suspended(), two.suspended(), three.suspended():
-                for node, s in members.nodes.items():
-                    pack(f'{name}-{node}', s.dir, 'weft-data')
+            load_twice(t, list(members.nodes.values()))
+            pack_killed(f'{t.options.release}/load-{topology}', members)
         t.stop_all()
+
+
+@suite.test
+def interrupted_loads(t):
+    name = f'{t.options.release}/interrupted'
+    s = t.start(DURABLE, shards=2)
+    play(s, history.BEFORE_LOAD)
+    loads.load_a_part(s.conn())
+    s.kill()
+    pack(name, s.dir, 'weft-data')
+    with Cluster(t, 2, DURABLE + UNUSED_ADDRESS + QUICK + ['--shards', 2]) as members:
+        play(members.nodes[1], history.BEFORE_LOAD)
+        loads.load_a_part(members.nodes[1].conn())
+        for node, s in members.nodes.items():
+            with s.suspended():
+                pack(f'{name}-{node}', s.dir, 'weft-data')
+        for s in members.nodes.values():
+            s.kill()
+
+
+@suite.test
+def following(t):
+    """Because of the password, which is not stored, a server that opens these files does not dial the old address."""
+    s, primary = t.start(DURABLE, shards=2), masters.Puppet()
+    with s.conn() as c:
+        stored.follow(c, primary, 'AUTH', 'default', 'secret')
+        offset = loads.status(c)['offset'] + primary.say(*history.FOLLOWED)
+        wait_for(lambda: loads.status(c)['durable_offset'], offset)
+    write_expected(f'{t.options.release}/following.jsonl', stored.contents(s))
+    write_expected(f'{t.options.release}/following.offset', [str(offset)])
+    s.kill()
+    pack(f'{t.options.release}/following', s.dir, 'weft-data')
 
 
 @suite.test

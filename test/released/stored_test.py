@@ -1,20 +1,25 @@
 #!/usr/bin/python3
-"""What each release stored (VERSION/*.tar.xz) opens with every key, value, expiry time, pending entry and library.
+"""What each release stored (VERSION/*.tar.xz) opens with every key, value, expiry time, pending entry, library and
+search index.
 
     test/released/stored_test.py [--server PATH] [name ...]
 """
 import os
+import pathlib
 import subprocess
 import tempfile
 
 import formats
 import history
 import stored
+import loads
+import masters
 import server as servers
 import topologies
-from cluster import Cluster, config_file, member_args, restart_all
+from cluster import Cluster, at_once, config_file, direct_members, member_args, restart_all
 from harness import Suite, equal, wait_until
-from queries import OK
+from homes import wait_said
+from queries import OK, fails, wait_info
 from relay import Network
 from shared_settings import SHARED, admitting, edit, values, wait_login
 
@@ -22,6 +27,34 @@ suite = Suite('data of releases')
 DURABLE = ['--appendonly', 'yes']
 SHARES = 'version-3/shares'  # written by record_dotted.py, not by a release
 # What each fixture was recorded for, in the words of formats.py.
+SINCE_0_4 = {
+    'wal': set(formats.PLAIN_OPS.values()),
+    'member-2': {'json change', 'filter change'},
+    **{f'{name}-2': {'members 3', 'partitions 1', 'settings 1', 'json change', 'filter change'}
+       for name in topologies.MERGING},
+    'consistent-2': {'members 3', 'partitions 1', 'settings 1', 'home 1'},
+    'edited-2': {'settings 1', *formats.SETTINGS_KINDS.values()},
+    'acl-file-2': set(formats.ACL_FILE_KINDS.values()),
+    'compacted-1': set(formats.REMARKS.values()),
+    'compacted-2': {'confirmed state'},
+    'large-1': {'parts', 'short removal'},
+    'large-2': {'parts', 'repair in parts'},
+    'cache-1': {'marks of removals', 'eviction'},
+    'mixed-cache-1': {'marks of removals', 'eviction', 'miss'},
+}
+DEFINITIONS = {'index', 'alias', 'dropped index', 'dropped alias'}
+SINCE_0_5 = {
+    **dict.fromkeys(('snapshot', 'wal', 'node', 'single', 'consistent-2', 'partitioned-2'), DEFINITIONS),
+    **dict.fromkeys(('member-2', 'factor-1', 'active-active-2'), {*DEFINITIONS, *formats.JSON_MARKS}),
+    **dict.fromkeys(('created-1', 'created-2'), {'saved creation'}),
+    **{f'sites-{node}': {'members 4', 'founded id'} for node in (1, 2, 3)},
+    **{f'imported-{node}': {'importer'} for node in (1, 2)},
+    'detached': {'detached'},
+    **dict.fromkeys(('load-single', 'load-partitioned-1', 'load-partitioned-3'), {'load begun', 'load ended'}),
+    **{f'load-consistent-{node}': {'load begun at home', 'load ended at home'} for node in (1, 3)},
+    **dict.fromkeys(('interrupted', 'interrupted-1', 'interrupted-2'), {'load begun'}),
+    'following': {'load following'},
+}
 FEATURES = {
     '0.3.0/settings-1': {'settings 1'},
     '0.3.0/settings-2': {'settings 1'},
@@ -34,19 +67,8 @@ FEATURES = {
     '0.3.0/cache-1': {'marks of removals', 'eviction'},
     '0.3.0/mixed-cache-1': {'marks of removals', 'eviction', 'miss'},
     '0.3.0/doubt-2': {'eviction'},
-    '0.4.0/wal': set(formats.PLAIN_OPS.values()),
-    '0.4.0/member-2': {'json change', 'filter change'},
-    **{f'0.4.0/{name}-2': {'members 3', 'partitions 1', 'settings 1', 'json change', 'filter change'}
-       for name in topologies.MERGING},
-    '0.4.0/consistent-2': {'members 3', 'partitions 1', 'settings 1', 'home 1'},
-    '0.4.0/edited-2': {'settings 1', *formats.SETTINGS_KINDS.values()},
-    '0.4.0/acl-file-2': set(formats.ACL_FILE_KINDS.values()),
-    '0.4.0/compacted-1': set(formats.REMARKS.values()),
-    '0.4.0/compacted-2': {'confirmed state'},
-    '0.4.0/large-1': {'parts', 'short removal'},
-    '0.4.0/large-2': {'parts', 'repair in parts'},
-    '0.4.0/cache-1': {'marks of removals', 'eviction'},
-    '0.4.0/mixed-cache-1': {'marks of removals', 'eviction', 'miss'},
+    **{'0.4.0/' + name: wanted for name, wanted in SINCE_0_4.items()},
+    **{'0.5.0/' + name: SINCE_0_4.get(name, set()) | SINCE_0_5.get(name, set()) for name in SINCE_0_4 | SINCE_0_5},
 }
 
 
@@ -58,7 +80,7 @@ def archives():
     """Each with the name of its contents."""
     return [(SHARES, SHARES), *((fixture, fixture) for fixture in stored.having('cluster-archive')),
             *((fixture, fixture.removesuffix('-archive'))
-              for fixture in stored.having('node-archive') + stored.having('factor-archive'))]
+              for name in ('node', 'factor', 'load-single') for fixture in stored.having(name + '-archive'))]
 
 
 def restarted(t, size, prefix, *args, **how):
@@ -268,17 +290,111 @@ def each_topology_opens(t):
             t.stop_all()
 
 
+def check_loaded(nodes, name):
+    """They remember both loads, and can do a third."""
+    for s in nodes:
+        stored.assert_holds(s, name)
+        with s.conn() as c:
+            equal(loads.rests_in(c, 'done')['number'], 2)
+    with nodes[0].conn() as c:
+        equal(loads.load(c, loads.rdb_file(loads.rdb_strings(1)))['number'], 3)
+        equal([c('KEYS', '*'), c('FT._LIST')], [[b'new:0'], []])
+
+
+@suite.test
+def loaded_data_opens(t):
+    for fixture in stored.having('load-single'):
+        check_loaded([start_on(t, fixture, DURABLE, 3)], fixture)
+    for topology in history.LOAD_TOPOLOGIES:
+        for name in clusters('load-' + topology):
+            with stored.restarted(t, 3, name, ['--shards', 2, '--topology', topology]) as cluster:
+                check_loaded(list(cluster.nodes.values()), name)
+            t.stop_all()
+
+
+def check_interrupted(nodes):
+    for s in nodes:
+        loads.expect_closed(s)
+    with nodes[-1].conn() as c:
+        equal(loads.rests_in(c, 'interrupted')['number'], 1)
+        loads.load(c, loads.rdb_file(loads.rdb_strings(1)))
+    for s in nodes:
+        wait_info(s, loading=0)
+        equal(stored.contents(s), ['[0, "new:0", "string", -1, "%s"]' % ('v' * 60)])
+
+
+@suite.test
+def an_interrupted_load_serves_nothing_until_the_next(t):
+    for fixture in stored.having('interrupted'):
+        check_interrupted([start_on(t, fixture, DURABLE, 3)])
+        members = {node: t.start([*DURABLE, *args], shards=2, start=False) for node, args in direct_members(2).items()}
+        for node, s in members.items():
+            stored.unpack(f'{fixture}-{node}', s.dir)
+        at_once(servers.Server.start, members.values())
+        check_interrupted(list(members.values()))
+        t.stop_all()
+
+
+@suite.test
+def a_load_goes_on_following_from_its_offset(t):
+    for fixture in stored.having('following'):
+        offset = int(pathlib.Path(stored.HERE, fixture + '.offset').read_text())
+        s, primary = start_on(t, fixture, DURABLE, 3), masters.Puppet()
+        stored.assert_holds(s, fixture)
+        with s.conn() as c:
+            fails(c.call('SET', 'refused', 1), 'READONLY')
+            loads.rests_in(c, 'interrupted')
+            c('LOAD', 'RESUME', '127.0.0.1', primary.port)
+            equal(primary.accept(), [b'PSYNC', primary.ID, b'%d' % (offset + 1)])
+            primary.send(b'+CONTINUE\r\n')
+            offset += primary.say('RPUSH followed b')   # in the database that the stream had selected
+            wait_until(lambda: c.call('LOAD', 'FINISH', primary.ID, offset) == OK, 30, 'it has caught up')
+            loads.rests_in(c, 'done')
+            c('SELECT', 5)
+            equal(c('LRANGE', 'followed', 0, -1), [b'a', b'b'])
+
+
+@suite.test
+def a_promoted_replica_still_refuses_sentinels(t):
+    for fixture in stored.having('detached'):
+        s = start_on(t, fixture, DURABLE, 3)
+        stored.assert_holds(s, fixture)
+        with s.conn() as c:
+            c('CLIENT', 'SETNAME', 'sentinel-0123abcd-cmd')
+            fails(c.call('CLIENT', 'KILL', 'TYPE', 'normal'), 'ERR', 'An operator has promoted this node')
+
+
+@suite.test
+def a_disk_from_before_an_import_is_still_refused(t):
+    for name in clusters('imported'):
+        with stored.restarted(t, 3, name, ['--shards', 2, '--topology', 'active-active'], first=2) as cluster:
+            wait_said(cluster.add(3, awaits_data=False), b'This node is refused: most members')
+            for node in 1, 2:
+                stored.assert_holds(cluster.nodes[node], name)
+        t.stop_all()
+
+
+def check_apart_and_merged(t, name):
+    with apart(t, name) as cluster:
+        for node, s in cluster.nodes.items():
+            stored.assert_holds(s, f'{name}-{node}')
+        cluster.network.heal()
+        cluster.wait_equal()
+        for s in cluster.nodes.values():
+            stored.assert_holds(s, name + '-merged')
+    t.stop_all()
+
+
 @suite.test
 def members_replay_their_compaction(t):
     for name in clusters('compacted'):
-        with apart(t, name) as cluster:
-            for node, s in cluster.nodes.items():
-                stored.assert_holds(s, f'{name}-{node}')
-            cluster.network.heal()
-            cluster.wait_equal()
-            for s in cluster.nodes.values():
-                stored.assert_holds(s, name + '-merged')
-        t.stop_all()
+        check_apart_and_merged(t, name)
+
+
+@suite.test
+def concurrent_creations_in_snapshots_merge_into_one_document(t):
+    for name in clusters('created'):
+        check_apart_and_merged(t, name)
 
 
 @suite.test
@@ -325,6 +441,8 @@ def fixtures_have_the_formats_of_their_release(t):
     for fixture, wanted in FEATURES.items():
         equal(features(fixture) & wanted, wanted, fixture)
     equal(features('0.2.0/member-1'), {'members 1'}, 'an earlier release has none of them')
+    for name in 'member-1', 'member-2', 'consistent-2':
+        equal(features('0.4.0/' + name) & set().union(*SINCE_0_5.values()), set(), name)
 
 
 @suite.test

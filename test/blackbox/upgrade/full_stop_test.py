@@ -9,12 +9,15 @@ import sys
 import tempfile
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'released'))
+import formats  # noqa: E402
+import history  # noqa: E402
 import stored  # noqa: E402
 from cluster import QUICK, at_once, restart_all  # noqa: E402
 from harness import Suite, equal, true  # noqa: E402
 from homes import insist  # noqa: E402
 from queries import fails, run  # noqa: E402
 from releases import end  # noqa: E402
+from sites import named, site_line  # noqa: E402
 from workloads import (CAUSAL, DURABLE, SMALL_CACHE, Load, archive_args, judge_archive, log_in, overfill,  # noqa: E402
                        secured_members)
 
@@ -106,9 +109,9 @@ def an_export_has_the_writes_from_before_and_after_the_upgrade(t):
         equal(run(t.start(['--import', s.dir + '/back.rdb']), 'LRANGE list 0 -1'), [[b'a', b'b', b'c', b'd', b'new']])
 
 
-def without_one(t, size, name, args):
+def without_one(t, size, name, args, **how):
     """All but the last member start. Their files may not allow them to elect a home."""
-    cluster = stored.restarted(t, size, name, args + QUICK, first=size - 1, settles=False)
+    cluster = stored.restarted(t, size, name, args + QUICK, first=size - 1, settles=False, **how)
     cluster.settle(up_to='linked')
     return cluster
 
@@ -196,6 +199,25 @@ def a_member_with_a_factor_and_home_keys_comes_late_after_a_crash(t):
 def a_member_with_a_factor_and_home_keys_comes_late_after_a_stop(t):
     for fixture in stored.having('stopped-1'):
         check_late_holder(t, fixture.removesuffix('-1'), [])
+
+
+@suite.test
+def a_site_of_a_named_cluster_comes_late(t):
+    """Only their files tell the first two of the other site, and that their cluster has been founded."""
+    for fixture in stored.having('sites-1'):
+        name = fixture.removesuffix('-1')
+        with tempfile.TemporaryDirectory() as directory:
+            cluster_id = formats.cluster_id(stored.unpack(fixture, directory))
+        with without_one(t, 3, name, history.SITES_ARGS, each=named('--cluster-site', history.SITES)) as cluster:
+            cluster.settle([1, 2], copies=1)
+            for node, s in cluster.nodes.items():
+                equal([site_line(cluster, node, site)['nodes'] for site in ('eu', 'us')], ['2', '1'])
+                stored.assert_holds(s, name)
+            add_last(cluster)
+            cluster.settle(copies=2)
+            equal({int(cluster.info(node)['cluster_id'], 16) for node in cluster.nodes}, {cluster_id})
+            stored.assert_holds(cluster.nodes[3], name)
+        t.stop_all()
 
 
 if __name__ == '__main__':
