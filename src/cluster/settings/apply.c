@@ -67,10 +67,12 @@ static struct acl_user *make_user(const struct settings *settings, const struct 
     if (is_understood) return user;
     char shown[80] = "";
     settings_append_name(shown, sizeof shown, name, sizeof shown);
-    settings_say(settings, CONFIG_LOG_WARNING,
-                 "The user '%s' has no permissions on this node, which cannot read the rules that another "
-                 "member has set. Upgrade this node",
-                 shown);
+    settings_say(
+        settings, CONFIG_LOG_WARNING,
+        "Another member has given the user '%s' rules that this release does not understand. Rules for "
+        "unknown commands and categories are skipped; with any other, the user has no permissions on "
+        "this node. Upgrade this node",
+        shown);
     return user;
 }
 

@@ -179,6 +179,44 @@ static bool take_apart(const struct acl_user *user, struct buffer *rules, struct
     return is_bare && !rules->failed && !credentials->failed;
 }
 
+static bool has_rules(const struct acl_user *user, struct slice wanted)
+{
+    struct buffer rules = {0};
+    struct buffer credentials = {0};
+    const bool is_equal =
+        take_apart(user, &rules, &credentials) && slice_equal(buffer_contents(&rules), wanted);
+    buffer_free(&rules);
+    buffer_free(&credentials);
+    return is_equal;
+}
+
+bool setting_users_have_same_rules(const struct acl_user *a, const struct acl_user *b)
+{
+    struct buffer rules = {0};
+    struct buffer credentials = {0};
+    const bool is_same = take_apart(a, &rules, &credentials) && has_rules(b, buffer_contents(&rules));
+    buffer_free(&rules);
+    buffer_free(&credentials);
+    return is_same;
+}
+
+/* Applies the rules to a new user. */
+static enum acl_rule_result try_rules(struct slice rules, bool is_single)
+{
+    struct acl_user *user = acl_user_create(SLICE(""), false);
+    const enum acl_rule_result result = !user       ? ACL_RULE_NO_MEMORY
+                                        : is_single ? acl_user_set(user, rules, false)
+                                                    : acl_user_set_words(user, rules);
+    acl_user_release(user);
+    return result;
+}
+
+bool setting_has_unknown_rules(const struct setting *setting, const struct acl_user *in_force)
+{
+    return setting_exists(setting) && !has_rules(in_force, setting->value) &&
+           try_rules(setting->value, false) == ACL_RULE_SYNTAX;
+}
+
 void setting_set_user(const struct setting *old, const struct acl_user *before, const struct acl_user *after,
                       int64_t now_ms, struct buffer *out)
 {
@@ -195,7 +233,8 @@ void setting_set_user(const struct setting *old, const struct acl_user *before, 
     if (!setting_exists(old))
         base =
             (struct setting){old->life + 1, 0, buffer_contents(&rules[0]), buffer_contents(&credentials[0])};
-    const struct slice value = buffer_contents(&rules[1]);
+    struct slice value = buffer_contents(&rules[1]);
+    if (before && setting_has_unknown_rules(old, before) && has_rules(before, value)) value = old->value;
     if (!out->failed) {
         setting_write_head(out, base.life,
                            slice_equal(base.value, value) ? base.changed_ms : next_time(&base, now_ms),
@@ -208,6 +247,29 @@ void setting_set_user(const struct setting *old, const struct acl_user *before, 
     }
 }
 
+/* Gives the user the rules without those for unknown commands and categories, or else none. */
+static enum acl_rule_result set_known_rules(struct acl_user *user, struct slice rules)
+{
+    struct buffer known = {0};
+    for (const char *at = rules.ptr, *end = at + rules.len; at < end;) {
+        const char *space = memchr(at, ' ', (size_t)(end - at));
+        const struct slice word = {at, (size_t)((space ? space : end) - at)};
+        const bool ends_selector = word.len && at[word.len - 1] == ')';
+        if (try_rules((struct slice){at, word.len - ends_selector}, true) != ACL_RULE_UNKNOWN)
+            buffer_append(&known, word.ptr, word.len);
+        else if (ends_selector)
+            write_byte(&known, ')');
+        write_byte(&known, ' ');
+        at = space ? space + 1 : end;
+    }
+    const bool has_memory = !known.failed && acl_user_set_text(user, SLICE("reset"));
+    enum acl_rule_result result =
+        has_memory ? acl_user_set_words(user, buffer_contents(&known)) : ACL_RULE_NO_MEMORY;
+    if (result == ACL_RULE_SYNTAX) result = acl_user_set_words(user, SLICE("reset"));
+    buffer_free(&known);
+    return result;
+}
+
 struct acl_user *setting_make_user(const struct setting *setting, struct slice name, bool *is_understood)
 {
     CHECK(setting_exists(setting));
@@ -215,8 +277,8 @@ struct acl_user *setting_make_user(const struct setting *setting, struct slice n
     if (!user) return NULL;
     const enum acl_rule_result result = acl_user_set_words(user, setting->value);
     *is_understood = result == ACL_RULE_OK;
-    bool is_whole =
-        result != ACL_RULE_NO_MEMORY && (*is_understood || acl_user_set_text(user, SLICE("reset")));
+    bool is_whole = result != ACL_RULE_NO_MEMORY &&
+                    (*is_understood || set_known_rules(user, setting->value) == ACL_RULE_OK);
     for (struct credential_cursor at = first_of(setting->credentials); at.count && is_whole; advance(&at)) {
         const bool yields = slice_equal(at.name, SLICE("nopass")) && user->passwords.count; /* concurrent */
         if (setting_count_is_live(at.count) && !yields)

@@ -67,8 +67,14 @@ void setting_join(const struct setting *a, const struct setting *b, struct buffe
 void setting_set_user(const struct setting *old, const struct acl_user *before, const struct acl_user *after,
                       int64_t now_ms, struct buffer *out);
 
-/* For an entry that exists. NULL: no memory. If this version cannot read the rules, the user may nothing, and
- * *is_understood is false. */
+/* Does the entry have rules of a later release, which `in_force` lacks? setting_set_user() keeps them unless
+ * the user's rules change. */
+bool setting_has_unknown_rules(const struct setting *setting, const struct acl_user *in_force);
+bool setting_users_have_same_rules(const struct acl_user *a, const struct acl_user *b);
+
+/* For an entry that exists. NULL: no memory. If this version cannot read the rules, *is_understood is false.
+ * Rules for unknown commands and categories are then skipped. Any other rule may restrict what this version
+ * has, so the user gets no permissions. */
 struct acl_user *setting_make_user(const struct setting *setting, struct slice name, bool *is_understood);
 
 #endif

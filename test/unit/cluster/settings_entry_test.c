@@ -7,6 +7,7 @@
 
 #include <stdio.h>
 
+#include "acl/file.h"
 #include "base/prng.h"
 #include "cluster/settings/entry.h"
 
@@ -158,6 +159,39 @@ static void malformed_entries_are_refused(void **state)
     for (size_t i = 0; i < ARRAY_LEN(entries); i++) assert_false(setting_read(entries[i], &setting));
 }
 
+static void expect_rules_in_force(struct slice stored, const char *expected)
+{
+    const struct setting old = {.life = 1, .changed_ms = 1, .value = stored, .credentials = SLICE("")};
+    bool is_understood = true;
+    struct acl_user *before = setting_make_user(&old, SLICE("ada"), &is_understood);
+    struct buffer rules = {0};
+    acl_file_store_rules(before, &rules);
+    write_byte(&rules, 0);
+    assert_false(is_understood);
+    assert_string_equal(rules.begin + strlen("off sanitize-payload "), expected);
+
+    /* A new password must not send what is left of the rules to the members that understand them all. */
+    struct acl_user *after = acl_user_copy(before);
+    struct buffer next = {0};
+    assert_true(acl_user_set_text(after, SLICE("on >new")));
+    setting_set_user(&old, before, after, 2, &next);
+    const struct setting changed = view(&next);
+    assert_true(slice_equal(changed.value, stored) && changed.changed_ms == 1);
+    assert_int_equal(setting_count(&changed, SLICE("on")), 1);
+    buffer_free(&next);
+    buffer_free(&rules);
+    acl_user_release(before);
+    acl_user_release(after);
+}
+
+static void rules_of_a_later_release_are_kept(void **state)
+{
+    expect_rules_in_force(SLICE("~* &* +@all -@later -del -config|later"), "~* &* +@all -del");
+    expect_rules_in_force(SLICE("&* -@all +later (~a &* -@all +get +later) (~b &* -@all +set)"),
+                          "&* -@all (~a &* -@all +get) (~b &* -@all +set)");
+    expect_rules_in_force(SLICE("~* &* later=1 +@all"), "resetchannels -@all");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -165,6 +199,7 @@ int main(void)
         cmocka_unit_test(a_concurrent_nopass_does_not_open_a_user_with_a_password),
         cmocka_unit_test(a_revocation_beats_an_earlier_one_that_was_undone),
         cmocka_unit_test(malformed_entries_are_refused),
+        cmocka_unit_test(rules_of_a_later_release_are_kept),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
