@@ -8,6 +8,7 @@
 #include "acl/file.h"
 #include "admin/config.h"
 #include "cluster/settings/settings.h"
+#include "cluster/settings/versions.h"
 #include "config/config_text.h"
 #include "shard/control.h"
 #include "shard/disk_wait.h"
@@ -268,6 +269,19 @@ static bool publish(struct shard *shard, struct acl *acl)
     return acl != NULL;
 }
 
+/* False: `why`. */
+static bool may_share(struct shard *shard, const struct order *order, const struct acl_user *known,
+                      const struct acl_user *user, struct buffer *why)
+{
+    char reason[CONFIG_ERROR_MAX];
+    const bool resets = order->argc > 3 && slice_is_word(order->argv[3], "RESET");
+    if (versions_allow_user(shard, user, reason) &&
+        (resets || versions_allow_new_rules(shard, known, user, reason)))
+        return true;
+    buffer_append(why, reason, strlen(reason));
+    return false;
+}
+
 static bool set_user(struct shard *shard, const struct order *order, struct scatter_part *part)
 {
     struct slice name = order->argv[2];
@@ -276,7 +290,9 @@ static bool set_user(struct shard *shard, const struct order *order, struct scat
     struct acl_user *user = known ? acl_user_copy(known) : acl_user_create(name, all_channels);
     struct buffer why;
     buffer_init(&why);
-    bool fits = user && acl_user_set_all(user, order->argv + 3, (size_t)order->argc - 3, all_channels, &why);
+    bool fits = user &&
+                acl_user_set_all(user, order->argv + 3, (size_t)order->argc - 3, all_channels, &why) &&
+                may_share(shard, order, known, user, &why);
     tell(part, &why);
     bool is_set = fits && publish(shard, acl_with(shard_node(shard)->acl, user));
     if (!is_set) acl_user_release(user);
@@ -389,8 +405,18 @@ static bool load_text(struct shard *shard, struct slice text, struct buffer *why
     struct acl *loaded = users_read_file(shard, text, settings_has_user(shard, SLICE("default")),
                                          settings_are_shared(shard) ? &files : NULL, &as_at_start, why);
     config_free(&files);
-    if (loaded) settings_load_users(shard, loaded, as_at_start);
-    return loaded != NULL;
+    if (!loaded) return false;
+    versions_note_users(shard, shard_config(shard), as_at_start ? as_at_start : loaded);
+    char reason[CONFIG_ERROR_MAX];
+    for (uint32_t i = 0; i < loaded->count; i++) {
+        if (versions_allow_user(shard, acl_at(loaded, i), reason)) continue;
+        buffer_append(why, reason, strlen(reason));
+        acl_release(loaded);
+        acl_release(as_at_start);
+        return false;
+    }
+    settings_load_users(shard, loaded, as_at_start);
+    return true;
 }
 
 static void finish_load(struct shard *shard, struct disk_job *job, struct scatter_part *part)
@@ -451,6 +477,7 @@ static void finish_save(struct shard *shard, struct disk_job *job, struct scatte
         refuse_save(shard, job->result, part);
     else
         settings_note_saved_users(shard, use->users, use->text_sum);
+    if (!job->result) versions_note_users(shard, &use->config, use->users);
     acl_release(use->users);
     config_free(&use->config);
     if (!job->result) settings_commit(shard);

@@ -10,6 +10,7 @@
 
 #include "cluster/home/shard/service.h"
 #include "cluster/settings/settings.h"
+#include "cluster/settings/versions.h"
 #include "cluster/shard/shared_config.h"
 #include "persist/shard/persist.h"
 #include "replication/replica/promotion.h"
@@ -41,7 +42,7 @@ enum {
     PART_RESHARD_FAILED,
     PART_RESHARDS,
     PART_SNAPSHOT /* that brings the data to a new `dir` */
-};                /* numbers of shard 0's part */
+}; /* numbers of shard 0's part */
 
 /* ---- CONFIG GET ---- */
 
@@ -247,6 +248,21 @@ static bool rotate_secret(const struct command_context *ctx, struct config *next
     return true;
 }
 
+/* False: `error`. What another member has set is shared already, and a CONFIG RESET shares no value. */
+static bool may_share(const struct command_context *ctx, const struct config *next, const struct slice *words,
+                      size_t count, char error[CONFIG_ERROR_MAX])
+{
+    char name[64], reason[CONFIG_ERROR_MAX];
+    if (!ctx->session->id || ctx->command->handler == cmd_config_reset) return true;
+    for (size_t i = 0; i < count; i += 2) {
+        if (versions_allow_directive(ctx->shard, next, words[i], reason)) continue;
+        snprintf(name, sizeof name, "%.*s", (int)words[i].len, words[i].ptr);
+        config_set_error(error, name, reason);
+        return false;
+    }
+    return true;
+}
+
 static void ask(struct command_context *ctx, const struct slice *words, size_t count)
 {
     struct shard *shard = ctx->shard;
@@ -261,7 +277,8 @@ static void ask(struct command_context *ctx, const struct slice *words, size_t c
     config_copy(&next, ctx->config);
     unsigned flags = (may ? CONFIG_MAY_SET_PROTECTED : 0) |
                      (shard_has_mode(shard, SHARD_LOADING) ? CONFIG_WHILE_LOADING : 0);
-    bool set = config_set(&next, words, count, flags, &notes, error);
+    bool set =
+        config_set(&next, words, count, flags, &notes, error) && may_share(ctx, &next, words, count, error);
     size_t tls = secure_find_change(words, count);
     if (set && tls < count && !secure_judge(shard, &next))
         refuse_tls(error, words[tls]);

@@ -400,6 +400,8 @@ SLOW = [
     busy('scale', 'test/counted.py test/scale_test.py', needs=TOOLS, covers=('bench/scale',)),
     busy('tune', 'test/counted.py test/tune_test.py', needs=TOOLS, covers=('tools/tune/',)),
     # upgrade
+    waiting('upgrade-downgrade', 'test/blackbox/upgrade/downgrade_test.py --server {server} --shards 2',
+            needs=LAST_RELEASE),
     waiting('upgrade-full-stop', 'test/blackbox/upgrade/full_stop_test.py --server {server} --shards 2', parts=2),
     waiting('upgrade-groups', 'test/blackbox/upgrade/group_upgrade_test.py --server {server} --shards 2',
             needs=LAST_RELEASE),

@@ -234,8 +234,13 @@ static enum outcome decide_user(struct settings *settings, struct settings_item 
 
 static bool find_withheld(const struct settings *settings, struct slice name, struct reading *reading)
 {
-    return settings->withholds_users && reading_find(settings, settings_user(name), reading) &&
-           (reading->flags & (READING_IS_EDIT | READING_IS_DECIDED)) == READING_IS_EDIT;
+    if (!settings->withholds_users || !reading_find(settings, settings_user(name), reading) ||
+        (reading->flags & (READING_IS_EDIT | READING_IS_DECIDED)) != READING_IS_EDIT)
+        return false;
+    /* An edit with a new word is not withheld: all of it waits. */
+    const struct edit edit = make_edit(settings, settings_user(name), reading, false);
+    char word[NEW_WORD_MAX];
+    return !versions_edit_has_new_word(settings, settings_user(name), &edit, word);
 }
 
 /* The edit may be outdated, and a password that it revoked would stay revoked. So it holds only on this node
@@ -285,6 +290,8 @@ static enum outcome decide(struct shard *shard, struct settings *settings, struc
 {
     const struct edit edit = make_edit(settings, item, reading, contact == CONTACT_ALL);
     const bool is_always_shared = item.kind == SETTINGS_DIRECTIVE && settings_is_always_shared(item.name);
+    const bool is_local = item.kind == SETTINGS_DIRECTIVE && !travels(settings, item, &edit);
+    if (!is_local && versions_delay_edit(shard, settings, item, &edit, contact)) return EDIT_WAITS;
     if (item.kind == SETTINGS_DIRECTIVE && !is_always_shared) return decide_value(settings, item, &edit);
     if (contact == CONTACT_BEFORE_START) return EDIT_WAITS;
     if (is_always_shared) return decide_cluster_value(shard, settings, item, &edit);
@@ -311,6 +318,7 @@ static bool decide_all(struct shard *shard, struct settings *settings, enum cont
     bool has_edits = false;
     bool has_memory = true;
     settings->has_waiting_edits = false;
+    settings->has_reported_delays &= (contact == CONTACT_NONE) == (settings->decided_contact == CONTACT_NONE);
     /* A put replaces a record in its place. */
     for (size_t i = 0; settings->has_edits && i < settings->readings.live.count; i++) {
         const struct settings_item item = settings_item_of(settings->readings.live.entries[i]);
@@ -329,6 +337,7 @@ static bool decide_all(struct shard *shard, struct settings *settings, enum cont
         settings->has_waiting_edits |= outcome >= EDIT_WAITS || !is_noted;
     }
     settings->has_edits = has_edits;
+    settings->has_reported_delays = contact != CONTACT_BEFORE_START;
     has_memory &= readings_share(settings);
     settings->decided_id = settings->entries.last_id;
     settings->decided_contact = contact;

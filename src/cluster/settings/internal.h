@@ -4,6 +4,7 @@
 
 #include "cluster/settings/rule.h"
 #include "cluster/settings/settings.h"
+#include "cluster/settings/versions.h"
 #include "cluster/shard/peers.h"
 #include "cluster/state_write.h"
 #include "config/config_text.h"
@@ -89,7 +90,7 @@ struct settings {
     uint64_t taken_rewrites;
     uint64_t last_users_ms; /* when the users were read before this start, or else this start */
     /* edits.c */
-    bool has_edits, has_waiting_edits, withholds_users;
+    bool has_edits, has_waiting_edits, withholds_users, has_reported_delays;
     bool has_new_peer;   /* has sent all its entries in this iteration */
     uint64_t decided_id; /* these two are what the edits were last decided by */
     enum contact decided_contact;
@@ -110,6 +111,7 @@ struct settings {
         struct state_write write;
         char path[LOG_PATH_MAX];
         struct buffer file;
+        char obstacle[NODE_OBSTACLE_MAX]; /* versions_inspect_entries() of that */
         int64_t began_us;
         uint32_t commits;
         bool is_open; /* shard 0 has yet to see its end */
@@ -254,6 +256,17 @@ bool edits_release_user(struct settings *settings, struct slice name); /* such a
 bool edits_is_replaced_file(const struct settings *settings, uint64_t text_sum, int64_t now_ms);
 /* The value in force of the factor or the patterns, as CONFIG GET shows it. */
 void edits_get_in_force(struct shard *shard, struct slice name, struct config_text *value);
+
+/* ---- versions.c ---- */
+
+bool versions_edit_has_new_word(const struct settings *settings, struct settings_item item,
+                                const struct edit *edit, char word[NEW_WORD_MAX]);
+/* Must the edit wait, because a member may not understand it? `shard` is NULL before the start. */
+bool versions_delay_edit(const struct shard *shard, struct settings *settings, struct settings_item item,
+                         const struct edit *edit, enum contact contact);
+/* Says which entry the last release would not understand. Empty: none. */
+void versions_inspect_entries(const struct settings *settings, char obstacle[NODE_OBSTACLE_MAX]);
+void versions_note_entries(struct shard *shard, const char *obstacle); /* once they are stored */
 
 /* ---- apply.c ---- */
 

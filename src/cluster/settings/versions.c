@@ -1,0 +1,219 @@
+/* See versions.h. */
+#include "cluster/settings/versions.h"
+
+#include <stdio.h>
+
+#include "acl/file.h"
+#include "base/version.h"
+#include "cluster/membership/protocol.h"
+#include "cluster/settings/internal.h"
+
+static_assert(PROTOCOL_NEWEST > PROTOCOL_OLDEST,
+              "a member's protocol shows whether it runs the last release");
+
+static bool user_has_new_word(const struct acl_user *user, char word[NEW_WORD_MAX])
+{
+    struct buffer rules = {0};
+    acl_file_store_rules(user, &rules);
+    const bool has_one = rules.failed || last_release_lacks_rule(buffer_contents(&rules), word);
+    if (rules.failed) snprintf(word, NEW_WORD_MAX, "(out of memory)");
+    buffer_free(&rules);
+    return has_one;
+}
+
+/* ---- members ---- */
+
+/* A node that has started empty and reached none of its seeds cannot tell. */
+static bool may_have_old_member(const struct shard *shard)
+{
+    const struct cluster *cluster = shard_node(shard)->cluster;
+    return atomic_load(&cluster->protocol) < PROTOCOL_NEWEST ||
+           atomic_load(&cluster->wholeness.has_met_nobody);
+}
+
+/* Returns 0 if this node knows no other member. */
+static unsigned find_oldest_member(const struct shard *shard)
+{
+    const struct cluster *cluster = shard_node(shard)->cluster;
+    unsigned oldest = 0;
+    for (unsigned node = 1; node < ORIGIN_NODES; node++)
+        if (node != cluster->node && cluster_has_member(cluster, node) &&
+            (!oldest ||
+             atomic_load(&cluster->nodes[node].release) < atomic_load(&cluster->nodes[oldest].release)))
+            oldest = node;
+    return oldest;
+}
+
+/* `user` is NULL for a directive. */
+static void explain(const struct shard *shard, const char *word, const struct slice *user,
+                    char reason[CONFIG_ERROR_MAX])
+{
+    const unsigned member = may_have_old_member(shard) ? find_oldest_member(shard) : 0;
+    char name[80] = "";
+    char subject[NEW_WORD_MAX + sizeof name + 32];
+    if (user) settings_append_name(name, sizeof name, *user, sizeof name);
+    snprintf(subject, sizeof subject, "'%s'%s%s%s", word, user ? " of the user '" : "", name,
+             user ? "'" : "");
+    if (member)
+        snprintf(reason, CONFIG_ERROR_MAX,
+                 "%s cannot be shared yet, because member %u runs weft %s, which does not understand it. "
+                 "Upgrade all members first, and remove any that is gone for good with CLUSTER FORGET",
+                 subject, member, last_release_version);
+    else
+        snprintf(reason, CONFIG_ERROR_MAX,
+                 "%s cannot be shared yet, because weft %s does not understand it, and this node has yet to "
+                 "learn what the other members run",
+                 subject, last_release_version);
+}
+
+bool versions_allow_user(const struct shard *shard, const struct acl_user *user,
+                         char reason[CONFIG_ERROR_MAX])
+{
+    char word[NEW_WORD_MAX];
+    if (!settings_are_shared(shard) || !may_have_old_member(shard) || !user_has_new_word(user, word))
+        return true;
+    explain(shard, word, &user->name, reason);
+    return false;
+}
+
+bool versions_allow_directive(const struct shard *shard, const struct config *next, struct slice name,
+                              char reason[CONFIG_ERROR_MAX])
+{
+    if (!settings_are_shared(shard) || !may_have_old_member(shard)) return true;
+    /* This shares the whole user, which so far may be only in this node's files. */
+    if (config_name_equal(name, SLICE("requirepass")))
+        return versions_allow_user(shard, acl_default(shard_acl(shard)), reason);
+    if (!config_is_shareable(name)) return true;
+    char word[NEW_WORD_MAX];
+    struct config_text value;
+    config_get_one(next, name, &value);
+    const bool is_new = last_release_lacks_directive(name, config_text_slice(&value), word);
+    config_text_free(&value);
+    if (is_new) explain(shard, word, nullptr, reason);
+    return !is_new;
+}
+
+bool versions_allow_new_rules(const struct shard *shard, const struct acl_user *before,
+                              const struct acl_user *after, char reason[CONFIG_ERROR_MAX])
+{
+    CHECK(shard_index(shard) == 0);
+    if (!settings_are_shared(shard) || !before) return true;
+    const struct setting entry = settings_find(settings_of(shard), settings_user(before->name));
+    if (!setting_has_unknown_rules(&entry, before) || setting_users_have_same_rules(before, after))
+        return true;
+    snprintf(reason, CONFIG_ERROR_MAX,
+             "This user has rules that weft " WEFT_VERSION
+             " does not understand. Change it on a member with a "
+             "later release, or begin with 'reset' and give all its rules");
+    return false;
+}
+
+/* ---- edits ---- */
+
+static bool entry_has_new_word(struct settings_item item, struct slice value, char word[NEW_WORD_MAX])
+{
+    if (item.kind == SETTINGS_USER) return last_release_lacks_rule(value, word);
+    return item.kind == SETTINGS_DIRECTIVE && config_is_shareable(item.name) &&
+           last_release_lacks_directive(item.name, value, word);
+}
+
+bool versions_edit_has_new_word(const struct settings *settings, struct settings_item item,
+                                const struct edit *edit, char word[NEW_WORD_MAX])
+{
+    /* A user's first entry begins with what the files said before. */
+    const bool shares_old_rules = item.kind == SETTINGS_USER && !settings_find(settings, item).life;
+    return entry_has_new_word(item, edit->now.value, word) ||
+           (shares_old_rules && entry_has_new_word(item, edit->was.value, word));
+}
+
+bool versions_delay_edit(const struct shard *shard, struct settings *settings, struct settings_item item,
+                         const struct edit *edit, enum contact contact)
+{
+    char word[NEW_WORD_MAX];
+    char reason[CONFIG_ERROR_MAX];
+    if (!versions_edit_has_new_word(settings, item, edit, word)) return false;
+    if (contact == CONTACT_BEFORE_START) return true;
+    if (contact != CONTACT_NONE && !may_have_old_member(shard)) return false;
+    if (settings->has_reported_delays) return true;
+    explain(shard, word, item.kind == SETTINGS_USER ? &item.name : nullptr, reason);
+    settings_say(settings, CONFIG_LOG_WARNING, "An edit of this node's files waits: %s", reason);
+    return true;
+}
+
+/* ---- this node's files ---- */
+
+static void publish(struct shard *shard, enum node_file file, const char *obstacle)
+{
+    struct node_downgrade *downgrade = &shard_node(shard)->downgrade;
+    CHECK(shard_index(shard) == 0);
+    io_mutex_lock(&downgrade->lock);
+    snprintf(downgrade->obstacles[file], NODE_OBSTACLE_MAX, "%s", obstacle);
+    io_mutex_unlock(&downgrade->lock);
+}
+
+static void describe_user(const char *kind, struct slice name, const char *word,
+                          char obstacle[NODE_OBSTACLE_MAX])
+{
+    char shown[80] = "";
+    settings_append_name(shown, sizeof shown, name, sizeof shown);
+    snprintf(obstacle, NODE_OBSTACLE_MAX, "the %s user '%s' has the rule '%s'", kind, shown, word);
+}
+
+void versions_note_config(struct shard *shard, const struct config *config)
+{
+    char word[NEW_WORD_MAX];
+    char obstacle[NODE_OBSTACLE_MAX] = "";
+    if (last_release_lacks_config(config, word))
+        snprintf(obstacle, sizeof obstacle, "the configuration has '%s'", word);
+    publish(shard, NODE_FILE_CONFIG, obstacle);
+}
+
+void versions_note_users(struct shard *shard, const struct config *config, const struct acl *users)
+{
+    char word[NEW_WORD_MAX];
+    char obstacle[NODE_OBSTACLE_MAX] = "";
+    for (uint32_t i = 0; i < users->count && !obstacle[0]; i++)
+        if (user_has_new_word(acl_at(users, i), word))
+            describe_user("configured", acl_at(users, i)->name, word, obstacle);
+    /* Included files are never rewritten, and are read even if their users are overridden. */
+    for (const char *at = config->included_users.ptr; *at && !obstacle[0]; at = strchr(at, '\n') + 1) {
+        const char *name = at + strlen("user ");
+        const char *rules = name + strcspn(name, " \n");
+        if (last_release_lacks_rule((struct slice){rules, strcspn(rules, "\n")}, word))
+            describe_user("included", (struct slice){name, (size_t)(rules - name)}, word, obstacle);
+    }
+    publish(shard, NODE_FILE_USERS, obstacle);
+}
+
+void versions_inspect_entries(const struct settings *settings, char obstacle[NODE_OBSTACLE_MAX])
+{
+    char word[NEW_WORD_MAX];
+    obstacle[0] = '\0';
+    for (size_t i = 0; i < settings->entries.live.count && !obstacle[0]; i++) {
+        const struct settings_item item = settings_item_of(settings->entries.live.entries[i]);
+        const struct setting entry = item.kind == SETTINGS_DIRECTIVE
+                                         ? settings_find_directive(settings, item.name)
+                                         : settings_find(settings, item);
+        if (!setting_exists(&entry) || !entry_has_new_word(item, entry.value, word)) continue;
+        if (item.kind == SETTINGS_USER)
+            describe_user("shared", item.name, word, obstacle);
+        else
+            snprintf(obstacle, NODE_OBSTACLE_MAX, "the shared settings have '%s'", word);
+    }
+}
+
+void versions_note_entries(struct shard *shard, const char *obstacle)
+{
+    publish(shard, NODE_FILE_SETTINGS, obstacle);
+}
+
+bool versions_find_obstacle(const struct node *node, char obstacle[NODE_OBSTACLE_MAX])
+{
+    struct node_downgrade *downgrade = (struct node_downgrade *)(uintptr_t)&node->downgrade; /* to lock it */
+    obstacle[0] = '\0';
+    io_mutex_lock(&downgrade->lock);
+    for (size_t file = 0; file < NODE_FILES && !obstacle[0]; file++)
+        memcpy(obstacle, downgrade->obstacles[file], NODE_OBSTACLE_MAX);
+    io_mutex_unlock(&downgrade->lock);
+    return obstacle[0];
+}

@@ -1,0 +1,34 @@
+/* Users and directives in a cluster whose members run different releases.
+ *
+ * A member that cannot read a user's rules may deny that user everything. So a *new word*, which the last
+ * release lacks (config/last_release.h), enters no shared entry while a member runs that release, whether it
+ * is linked or not. A command that would share one is refused, and an edit of the files waits (edits.c).
+ *
+ * Tests: test/blackbox/upgrade/downgrade_test.py. */
+#ifndef WEFT_CLUSTER_SETTINGS_VERSIONS_H
+#define WEFT_CLUSTER_SETTINGS_VERSIONS_H
+
+#include "acl/acl.h"
+#include "config/last_release.h"
+#include "shard/service.h"
+
+/* ---- commands. False: `reason` names the word, the member and the remedy ---- */
+
+bool versions_allow_user(const struct shard *shard, const struct acl_user *user,
+                         char reason[CONFIG_ERROR_MAX]);
+/* For CONFIG SET, with any name of the directive. `next` has its new value. */
+bool versions_allow_directive(const struct shard *shard, const struct config *next, struct slice name,
+                              char reason[CONFIG_ERROR_MAX]);
+/* Shard 0. False if the user's entry has rules of a later release, which the change would drop. */
+bool versions_allow_new_rules(const struct shard *shard, const struct acl_user *before,
+                              const struct acl_user *after, char reason[CONFIG_ERROR_MAX]);
+
+/* ---- shard 0 notes the new words in files that it has read or written, for INFO ---- */
+
+void versions_note_config(struct shard *shard, const struct config *config);
+void versions_note_users(struct shard *shard, const struct config *config, const struct acl *users);
+
+/* Any thread. False: no file has one. */
+bool versions_find_obstacle(const struct node *node, char obstacle[NODE_OBSTACLE_MAX]);
+
+#endif
