@@ -354,7 +354,8 @@ SLOW = [
     waiting('placement-observe', 'test/blackbox/placement/placement_observe_test.py --server {server} --shards 2'),
     waiting('whole-backup', 'test/blackbox/placement/whole_backup_test.py --server {server} --shards 2', parts=3),
     # released
-    busy('released-names', 'test/released/names_test.py --server {server}', needs=(*TOOLS, 'build/weft-admin')),
+    busy('released-names', 'test/released/names_test.py --server {server}',
+         needs=(*TOOLS, *SIMULATOR, 'build/weft-admin')),
     busy('released-stored', 'test/released/stored_test.py --server {server}', parts=2,
          covers=('test/released/0.', 'test/released/version-')),
     # scripting
