@@ -36,8 +36,8 @@ import mutants as hunting
 
 ROOT = hunting.ROOT
 LEFT_OUT = ('src/io/', 'src/server/', 'src/maelstrom/', 'src/base/mutant', 'src/base/mark', 'src/base/check')
-SILENT = re.compile(r'\b(CHECK|DCHECK|MARK|MUTANT|_?[Ss]tatic_assert|__builtin_prefetch|TABLE_KEEP_PREFETCH|POISON|UNPOISON'
-                    r'|snprintf|\w*prefetch\w*)\b')
+SILENT = re.compile(r'\b(CHECK|DCHECK|MARK|MUTANT|_?[Ss]tatic_assert|__builtin_prefetch|TABLE_KEEP_PREFETCH|POISON'
+                    r'|UNPOISON|snprintf|\w*prefetch\w*)\b')
 TOKEN = re.compile(r'''
     (?P<comment>/\*.*?\*/|//[^\n]*) | (?P<text>"(?:[^"\\\n]|\\.)*") | (?P<char>'(?:[^'\\\n]|\\.)*')
   | (?P<number>0[xX][0-9a-fA-F]+[uUlL]*|\d[\w.]*) | (?P<word>[A-Za-z_]\w*)

@@ -67,9 +67,9 @@ struct transit {
     _Atomic bool has_redirect_targets;    /* a peer has ever redirected invalidations to a client here */
     _Atomic uint64_t links[ORIGIN_NODES]; /* 0: there is none */
     _Atomic uint64_t sessions[ORIGIN_NODES], open_sessions[ORIGIN_NODES]; /* 0 also while it is suspended */
-    _Atomic bool is_silent[ORIGIN_NODES];     /* an offer to it has lapsed, and it has accepted none since */
-    _Atomic int64_t ticked_us;                /* the cluster thread's last tick; monotonic */
-    _Atomic int64_t lacks_causes_until_us;    /* monotonic: causal order holds up commands on home keys */
+    _Atomic bool is_silent[ORIGIN_NODES];  /* an offer to it has lapsed, and it has accepted none since */
+    _Atomic int64_t ticked_us;             /* the cluster thread's last tick; monotonic */
+    _Atomic int64_t lacks_causes_until_us; /* monotonic: causal order holds up commands on home keys */
     struct {
         alignas(64) struct inbox inbox;
     } shards[TRANSIT_LANES];
