@@ -218,7 +218,7 @@ static void fill(struct hot_copies *copies, struct hot_copy **at, struct hot_gra
     if ((int64_t)reply.len > budget / 2 || reply.len > UINT32_MAX) return;
     copy->wanted_len = (uint32_t)reply.len; /* if it is hot enough, the next sweep makes room */
     if (growth > 0 && atomic_load(&copies->bytes) + growth > budget) return;
-    copy = realloc(copy, sizeof *copy + copy->request_len + reply.len);
+    copy = realloc(*at, sizeof *copy + copy->request_len + reply.len);
     if (!copy) return;
     *at = copy;
     atomic_fetch_add(&copies->bytes, growth);

@@ -120,6 +120,7 @@ struct membership {
 
 static inline uint64_t node_bit(unsigned node)
 {
+    DCHECK(node < ORIGIN_NODES);
     return UINT64_C(1) << node;
 }
 

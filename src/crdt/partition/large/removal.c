@@ -179,20 +179,20 @@ enum crdt_result removal_prepare(struct open_key *k, struct change *change, stru
 }
 
 /* The sender's earlier changes add only what it had seen, so they do not change the answer. */
-bool crdt_can_apply_removal(struct crdt *crdt, struct slice bytes, struct slice seen)
+bool crdt_can_apply_removal(struct crdt *crdt, struct slice change, struct slice seen)
 {
-    struct reader reader = reader_of(bytes);
+    struct reader reader = reader_of(change);
     struct removal removal = {0};
-    struct change change;
+    struct change parsed;
     struct open_key k;
     struct cell cell;
     if (!crdt_reserve(crdt)) return false;
     cell_init(&cell, crdt->origins);
-    change_read(&reader, &change, &cell);
+    change_read(&reader, &parsed, &cell);
     context_read(crdt->origins, &crdt->seen, seen, &crdt->their_seen, &crdt->their_context);
     const struct applying before = crdt_enter(crdt);
-    key_open(&k, crdt, change.db, change.key);
-    const bool can = removal_prepare(&k, &change, &removal) == CRDT_DONE;
+    key_open(&k, crdt, parsed.db, parsed.key);
+    const bool can = removal_prepare(&k, &parsed, &removal) == CRDT_DONE;
     crdt_leave(crdt, before);
     crdt->unlogged = (struct slice){0};
     buffer_free(&removal.unseen);
