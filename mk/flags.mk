@@ -56,7 +56,7 @@ CFLAGS.fuzz      := -O1 -g -Wno-missing-field-initializers -DWEFT_DEBUG=1 -fsani
 # -O1 saves another quarter, and makes the simulator 7 % slower than -O2 does.
 CFLAGS.sim       := -O1 -g1 -Wno-format-truncation -DWEFT_DEBUG=1 -DWEFT_SIM=1 -DWEFT_MUTANTS=1
 CFLAGS.sim-O0    := -O0 -g -Wno-format-truncation -DWEFT_DEBUG=1 -DWEFT_SIM=1 -DWEFT_MUTANTS=1
-CFLAGS.sim-clang := -O2 $(filter -g% -D%,$(CFLAGS.sim))
+CFLAGS.sim-clang := -O2 -Wno-missing-field-initializers $(filter -g% -D%,$(CFLAGS.sim))
 CFLAGS.coverage  := -O0 -g --coverage -Wno-format-truncation -DWEFT_DEBUG=1 -DWEFT_SIM=1
 
 # Added for test code, which takes longer to compile than to run. `make debug` builds the tests for a debugger.

@@ -170,7 +170,7 @@ static bool has_feature(const struct settings *settings, const char *feature)
 
 const char *settings_check(const char *text, char *problem, size_t size)
 {
-    struct settings named;
+    struct settings named = {};
     for (const char *word = text + strspn(text, " "); *word; word = next_word(word)) {
         const struct setting *setting = find_setting(word);
         const char *items = word + strcspn(word, "= ");
