@@ -16,7 +16,7 @@ JOBS    ?= $(shell nproc 2>/dev/null || echo 1)
 .DELETE_ON_ERROR:
 
 # A file may use the variables of those before it. `make help` follows this order, too.
-PARTS := $(patsubst %,mk/%.mk,output flags deps generate build optimize run test sim check bench package)
+PARTS := $(patsubst %,mk/%.mk,output flags deps generate build run test sim check bench package)
 include $(PARTS)
 
 # In these files "#= " starts the heading of a group, and "#: " a target's line. Its text starts in column 24.

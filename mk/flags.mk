@@ -4,14 +4,14 @@ ifeq ($(origin CC),default)
 CC := gcc
 endif
 
-# ccache is used where it is installed, unless CCACHE= is given or the mode reads or writes profiles. Without this
+# ccache is used where it is installed, unless CCACHE= is given or the mode measures coverage. Without this
 # directory's path in the debug information, all clones share their objects.
-CCACHE ?= $(if $(filter training optimized coverage,$(MODE)),,$(wildcard $(addsuffix /ccache,$(subst :, ,$(PATH)))))
+CCACHE ?= $(if $(filter coverage,$(MODE)),,$(wildcard $(addsuffix /ccache,$(subst :, ,$(PATH)))))
 COMPILE = $(if $(CCACHE),$(firstword $(CCACHE)) $(CC) '-fdebug-prefix-map=$(CURDIR)=.',$(CC))
 
 # Warnings are errors for developers and CI. They are not for the goals that users build, because every new compiler
 # brings new warnings. WERROR= or WERROR=-Werror overrides that, and a nested make inherits it.
-USER_GOALS := all run cluster clean install optimized deb image
+USER_GOALS := all run cluster clean install deb image
 ifeq ($(origin WERROR),undefined)
 WERROR := $(if $(filter-out $(USER_GOALS),$(MAKECMDGOALS)),-Werror)
 endif
@@ -36,11 +36,6 @@ LIBRARY_CFLAGS = $(eval LIBRARY_CFLAGS := $$(call FIND_LIBRARIES,cflags))$(LIBRA
 LIBRARY_LIBS   = $(eval LIBRARY_LIBS := $$(call FIND_LIBRARIES,libs))$(LIBRARY_LIBS)
 
 CFLAGS.release    = -O2 -g -fno-plt -fno-semantic-interposition $(HARDEN) $(USED_CLEARS)
-# See optimize.mk. The same -dumpbase makes both modes use the same file of counts. Threads race for the counters, which
-# gcc corrects. Warnings would depend on the counts, so they are left to the release mode.
-GUIDED            = $(CFLAGS.release) -fno-strict-aliasing -w $(if $(filter %.o,$@),-dumpbase build/training/$*)
-CFLAGS.training   = $(GUIDED) -g0 -fprofile-generate -fprofile-update=single
-CFLAGS.optimized  = $(GUIDED) -fprofile-use -fprofile-correction -fprofile-partial-training -flto=auto
 CFLAGS.debug     := -O0 -g3 -DWEFT_DEBUG=1
 # With sanitizers, -Og -g1 builds in half the time of -O1 -g, and their reports need only line numbers. At -Og,
 # gcc cannot inline all that xxhash.h demands.

@@ -28,7 +28,7 @@ uninstall: ; @$(INSTALL) --remove
 #: deb                 build the Debian package, build/weft_*.deb
 deb:
 	@tools/deps.sh deb
-	$(Q)$(MAKE) $(if $(filter -j%,$(MAKEFLAGS)),,-j$(shell nproc)) optimized $(MANUALS)
+	$(Q)$(MAKE) $(if $(filter -j%,$(MAKEFLAGS)),,-j$(shell nproc)) build/weft-server $(MANUALS)
 	@tools/deb.sh
 #: deb-test            check the package and its server, then install and purge it on a fresh Debian; needs root
 deb-test: deb

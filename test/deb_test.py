@@ -66,7 +66,7 @@ def the_manual_is_whole_and_the_licence_named(work):
 
 @step
 def its_server_passes_a_cut_of_the_suites(work):
-    """The optimized and stripped program of the package, run on this machine."""
+    """The stripped program of the package, run on this machine."""
     cut = subprocess.run([ROOT + '/test/run.py', '--cut', '--server', work + '/files/usr/bin/weft-server'])
     equal(cut.returncode, 0, 'the status of test/run.py')
 

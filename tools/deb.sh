@@ -10,11 +10,11 @@ cd "$(dirname "$0")/.."
 umask 022
 export WEFT_SOURCE="$PWD"
 out=${1:-build}
-time=$(git log -1 --format=%ct 2>/dev/null || stat -c %Y build/optimized/weft-server)
+time=$(git log -1 --format=%ct 2>/dev/null || stat -c %Y build/release/weft-server)
 version=$(/usr/bin/python3 tools/version.py)
 version=${DEB_VERSION:-$version+$(date -u -d "@$time" +%Y%m%d.%H%M%S)}
 
-tools/check_linking.sh build/optimized/weft-server build/release/weft-admin build/release/weft-bench
+tools/check_linking.sh build/release/weft-server build/release/weft-admin build/release/weft-bench
 rm -rf "$out/deb" "$out"/weft_*.deb
 mkdir -p "$out/deb/weft"
 cp -R deploy/debian "$out/deb/weft"

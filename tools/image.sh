@@ -34,8 +34,8 @@ compile() {
         system='' program=$IMAGE_SERVER admin=build/release/weft-admin
         make $jobs "$admin" MODE=release
     elif [ "$arch" = "$native" ]; then
-        system='' program=build/optimized/weft-server admin=build/release/weft-admin
-        make $jobs optimized "$admin"
+        system='' program=build/release/weft-server admin=build/release/weft-admin
+        make $jobs "$program" "$admin" MODE=release
     else
         system=$(WEFT_PEERS=$PWD/build/image tools/peers.sh "sysroot-$arch") program=build/$arch/weft-server
         admin=build/$arch/weft-admin

@@ -7,7 +7,6 @@
 #   DESTDIR     put in front of every path, but not into the unit: for packages. The package then has to run
 #               share/weft/setup when it is installed, which makes the user and the configuration
 #
-# SERVER_BUILD=optimized in the environment takes the server of `make optimized`.
 # With --manual it installs only the manual and the licence, for the container image.
 #
 # Without root and DESTDIR there is no service. Test: test/install_test.py.
@@ -20,8 +19,7 @@ unit=$top/lib/systemd/system/weft.service
 
 # Runs `$1 MODE SOURCE PLACE` for each file.
 each_file() {
-    for file in "build/${SERVER_BUILD:-release}/weft-server" build/release/weft-admin build/release/weft-bench \
-        build/weft-tune; do
+    for file in build/release/weft-server build/release/weft-admin build/release/weft-bench build/weft-tune; do
         $1 755 "$file" "bin/${file##*/}"
     done
     $1 755 tools/compare bin/weft-compare
