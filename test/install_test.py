@@ -159,8 +159,7 @@ class Install(unittest.TestCase):
         phony = set(' '.join(re.findall(r'^\.PHONY:(.*)$', text, re.M)).split())
         told = {word for line in self.make('-s', 'help').split('\n') if line.startswith('    make ')
                 for word in line[9:29].split()}
-        inner = {'FORCE', 'server', 'unit', 'deps', 'deps-run', 'deps-test', 'deps-test-all', 'deps-lint', 'deps-dev',
-                 'deps-scan', 'last-release'}
+        inner = {'FORCE', 'server', 'unit', 'compiler', '$(DEPS)', 'last-release', 'test-tiers'}
         self.assertEqual(phony - inner, told)
 
 
