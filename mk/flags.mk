@@ -23,10 +23,13 @@ HARDEN   := -fPIE -fstack-protector-strong -fstack-clash-protection -U_FORTIFY_S
 
 # Clear structs of a few hundred bytes with vector stores. By default gcc uses "rep stos", which takes 20 ns.
 CLEARS := -mmemset-strategy=vector_loop:256:noalign,libcall:-1:noalign
-# Not every compiler has this option. Ask once, at the first use: on a fresh machine there is no compiler yet when make
-# reads this file. For the same reason, the variables that contain the answer are defined with "=" and not exported.
-PROBE_CLEARS = $(shell $(CC) $(CLEARS) -x c -c /dev/null -o /dev/null 2>/dev/null && echo "$(CLEARS)")
-USED_CLEARS  = $(eval USED_CLEARS := $(PROBE_CLEARS))$(USED_CLEARS)
+# The loops on a request's path run once or twice. Moving registers around each costs more than it saves.
+SHORT_LOOPS := -fira-region=one -fno-shrink-wrap-separate
+# Not every compiler has these options. Ask once, at the first use: on a fresh machine there is no assembler yet when
+# make reads this file. For the same reason, the variables with the answers are defined with "=" and not exported.
+PROBE = $(shell $(CC) $1 -x c -c /dev/null -o /dev/null 2>/dev/null && echo "$1")
+USED_CLEARS      = $(eval USED_CLEARS := $(call PROBE,$(CLEARS)))$(USED_CLEARS)
+USED_SHORT_LOOPS = $(eval USED_SHORT_LOOPS := $(call PROBE,$(SHORT_LOOPS)))$(USED_SHORT_LOOPS)
 unexport CPPFLAGS CFLAGS LDFLAGS LDLIBS
 
 # The libraries' flags are also asked for at their first use, after the packages are installed.
@@ -36,6 +39,8 @@ LIBRARY_CFLAGS = $(eval LIBRARY_CFLAGS := $$(call FIND_LIBRARIES,cflags))$(LIBRA
 LIBRARY_LIBS   = $(eval LIBRARY_LIBS := $$(call FIND_LIBRARIES,libs))$(LIBRARY_LIBS)
 
 CFLAGS.release    = -O2 -g -fno-plt -fno-semantic-interposition $(HARDEN) $(USED_CLEARS)
+REQUEST_PATH     := resp/parser shard/round shard/dispatch/dispatch store/partition
+$(REQUEST_PATH:%=$(OUT)/src/%.o): CFLAGS.release += $(USED_SHORT_LOOPS)
 CFLAGS.debug     := -O0 -g3 -DWEFT_DEBUG=1
 # With sanitizers, -Og -g1 builds in half the time of -O1 -g, and their reports need only line numbers. At -Og,
 # gcc cannot inline all that xxhash.h demands.
