@@ -165,7 +165,7 @@ static uint64_t process_keys(const struct process *process)
     uint64_t keys = 0;
     for (int i = 0; i < PARTITION_COUNT; i++) {
         const struct partition *partition = process->node->partitions[i];
-        for (uint8_t db = 0; db < partition->databases; db++) keys += partition_keys(partition, db);
+        for (unsigned db = 0; db < partition->databases; db++) keys += partition_keys(partition, (uint8_t)db);
     }
     return keys;
 }

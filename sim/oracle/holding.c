@@ -27,8 +27,9 @@ static void put(struct text *text, const void *bytes, size_t len)
 {
     if (text->len + len > text->room) {
         text->room = (text->len + len) * 2;
-        text->bytes = realloc(text->bytes, text->room);
-        CHECK(text->bytes);
+        char *grown = realloc(text->bytes, text->room);
+        CHECK(grown);
+        text->bytes = grown;
     }
     memcpy(text->bytes + text->len, bytes, len);
     text->len += len;
@@ -194,8 +195,9 @@ static bool begin_key(struct holdings *h, struct slice name, int64_t deadline_ms
     if (deadline_ms != ITEM_NO_DEADLINE && deadline_ms <= h->dead_ms) return false;
     if (h->count == h->room) {
         h->room = h->room * 2 + 64;
-        h->items = realloc(h->items, h->room * sizeof *h->items);
-        CHECK(h->items);
+        struct held *grown = realloc(h->items, h->room * sizeof *h->items);
+        CHECK(grown);
+        h->items = grown;
     }
     h->items[h->count++] = (struct held){.at = h->text.len, .key_len = name.len, .db = h->db};
     put(&h->text, name.ptr, name.len);
