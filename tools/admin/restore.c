@@ -1,5 +1,6 @@
 /* weft-admin restore. The snapshot is verified before the question, so a dry run tests a backup. */
 #include <errno.h>
+#include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -18,29 +19,30 @@ struct restore {
 static char piece[512 << 10]; /* below the lowest client-query-buffer-limit */
 
 /* An upload begins with its size, so a pipe is copied to a file. The image has no /tmp. */
-static FILE *spool(FILE *in)
+static int spool(int in)
 {
     const char *directory = getenv("TMPDIR");
     char path[4096];
     if (!directory) directory = access("/var/tmp", W_OK) ? "." : "/var/tmp";
     snprintf(path, sizeof path, "%s/weft-restore-XXXXXX", directory);
-    const int fd = mkstemp(path);
-    FILE *copy = fd < 0 ? NULL : fdopen(fd, "w+");
-    if (!copy) fail("cannot create a file in %s (%s); set TMPDIR", directory, strerror(errno));
+    const int copy = mkstemp(path);
+    if (copy < 0) fail("cannot create a file in %s (%s); set TMPDIR", directory, strerror(errno));
     unlink(path);
-    for (size_t len; (len = fread(piece, 1, sizeof piece, in)); fail_if_interrupted())
-        if (fwrite(piece, 1, len, copy) != len || fflush(copy))
-            fail("cannot write to %s (%s); set TMPDIR", directory, strerror(errno));
-    if (ferror(in)) fail("cannot read %s: %s", options.argument, strerror(errno));
-    rewind(copy);
+    for (ssize_t len; (len = read(in, piece, sizeof piece));) {
+        fail_if_interrupted();
+        if (len < 0) fail("cannot read %s: %s", options.argument, strerror(errno));
+        for (ssize_t at = 0, written; at < len; at += written)
+            if ((written = write(copy, piece + at, (size_t)(len - at))) < 0)
+                fail("cannot write to %s (%s); set TMPDIR", directory, strerror(errno));
+    }
     return copy;
 }
 
 /* Names the files that are most often mistaken for a snapshot. The server verifies the rest. */
-static void check_kind(FILE *in, const char *path)
+static void check_kind(int in, const char *path)
 {
     char head[8] = "";
-    if (pread(fileno(in), head, sizeof head - 1, 0) < 0) fail("cannot read %s: %s", path, strerror(errno));
+    if (pread(in, head, sizeof head - 1, 0) < 0) fail("cannot read %s: %s", path, strerror(errno));
     if (starts_with(head, "\x1f\x8b")) fail("%s is compressed; unpack it with gunzip", path);
     if (starts_with(head, "*") || starts_with(head, "file "))
         fail("%s is an AOF, or part of one; convert that with weft-server --import and --export", path);
@@ -51,9 +53,9 @@ static void check_kind(FILE *in, const char *path)
 static void upload(struct restore *restore, const char *path)
 {
     struct stat file;
-    FILE *in = options_names_pipe() ? stdin : fopen(path, "r");
-    if (in && fstat(fileno(in), &file) == 0 && !S_ISREG(file.st_mode)) in = spool(in);
-    if (!in || fstat(fileno(in), &file)) fail("cannot read %s: %s", path, strerror(errno));
+    int in = options_names_pipe() ? STDIN_FILENO : open(path, O_RDONLY);
+    if (in >= 0 && fstat(in, &file) == 0 && !S_ISREG(file.st_mode)) in = spool(in);
+    if (in < 0 || fstat(in, &file)) fail("cannot read %s: %s", path, strerror(errno));
     if (!file.st_size) fail("%s is empty", path);
     check_kind(in, path);
     say("Uploading %s.", format_bytes(file.st_size));
@@ -62,7 +64,7 @@ static void upload(struct restore *restore, const char *path)
     const size_t kept = pool_size();
     for (int64_t offset = 0; offset < file.st_size; pool_truncate(kept)) {
         fail_if_interrupted();
-        const ssize_t len = pread(fileno(in), piece, sizeof piece, offset);
+        const ssize_t len = pread(in, piece, sizeof piece, offset);
         if (len <= 0) fail("cannot read %s: %s", path, len ? strerror(errno) : "it has shrunk");
         const json_t *staged = client_try(
             restore->weft, WORDS("LOAD", "DATA", format("%ld", restore->id), format("%ld", offset)),
@@ -75,7 +77,7 @@ static void upload(struct restore *restore, const char *path)
         offset = json_integer_value(staged);
         progress("%s of %s", format_bytes(offset), format_bytes(file.st_size));
     }
-    fclose(in);
+    close(in);
 }
 
 static void discard(void *context)

@@ -1,5 +1,10 @@
-/* The state of the simulated cluster of lease_net.h, and the checks of the invariants of lease.h on it.
- * Include cmocka first. */
+/* The state of the simulated cluster of lease_net.h, and the checks of the invariants of lease.h on it. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <cmocka.h>
+
 #include "base/prng.h"
 #include "cluster/home/lease/internal.h"
 

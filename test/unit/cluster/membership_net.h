@@ -6,6 +6,11 @@
 #ifndef WEFT_TEST_MEMBERSHIP_NET_H
 #define WEFT_TEST_MEMBERSHIP_NET_H
 
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <cmocka.h>
 #include <stdio.h>
 #include <stdlib.h>
 
