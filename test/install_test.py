@@ -23,7 +23,8 @@ PROGRAMS = {
     'apt-get': 'echo "$@" >>$T/apt\ncase "$*" in *install*) sleep 1; touch $T/there ;; esac',
     'sudo': 'case "$1" in env) "$@" ;; tee) cat >/dev/null ;; esac',
     'id': 'echo 1000',
-    'compiler': '[ -e $T/there ] || { echo "liburing.h: No such file" >&2; exit 1; }\n'
+    'compiler': '[ "$1" != -E ] || exec cc "$@"\n'     # asked for its version
+                '[ -e $T/there ] || { echo "liburing.h: No such file" >&2; exit 1; }\n'
                 'case "$*" in *-print-file-name=*) exec cc "$@" ;; esac\n'
                 'while [ "$1" != -o ]; do shift; done\necho "#!/bin/sh" >"$2"; chmod +x "$2"',
 }
