@@ -145,7 +145,6 @@ bool versions_delay_edit(const struct shard *shard, struct settings *settings, s
 static void publish(struct shard *shard, enum node_file file, const char *obstacle)
 {
     struct node_downgrade *downgrade = &shard_node(shard)->downgrade;
-    CHECK(shard_index(shard) == 0);
     io_mutex_lock(&downgrade->lock);
     snprintf(downgrade->obstacles[file], NODE_OBSTACLE_MAX, "%s", obstacle);
     io_mutex_unlock(&downgrade->lock);

@@ -23,7 +23,7 @@ bool versions_allow_directive(const struct shard *shard, const struct config *ne
 bool versions_allow_new_rules(const struct shard *shard, const struct acl_user *before,
                               const struct acl_user *after, char reason[CONFIG_ERROR_MAX]);
 
-/* ---- shard 0 notes the new words in files that it has read or written, for INFO ---- */
+/* ---- any shard notes the new words in files that it has read or written, for INFO ---- */
 
 void versions_note_config(struct shard *shard, const struct config *config);
 void versions_note_users(struct shard *shard, const struct config *config, const struct acl *users);
