@@ -91,7 +91,7 @@ class Submissions(unittest.TestCase):
     def test_each_job_runs_always_or_in_exactly_one_turn(self):
         counts = {job.name: sum(job.name in turn for turn in self.turns) for job in self.everything}
         self.assertEqual(set(counts.values()), {1, submission.TURNS})
-        self.assertEqual([counts[name] for name in ('spin', 'wire', 'unit-heap_test')], [1, 1, 1])
+        self.assertEqual([counts[name] for name in ('spin', 'wire', 'unit-heap_test', 'small-start-asan')], [1] * 4)
 
     def test_only_the_listed_suites_ever_rest(self):
         for turn in self.turns:
@@ -101,9 +101,7 @@ class Submissions(unittest.TestCase):
     def test_a_suite_runs_in_every_turn_while_its_files_differ(self):
         for commit in range(submission.TURNS):
             chosen = self.choose('%x' % commit, 'test/spin/run.py', 'tools/mutate.py', 'test/unit/base/heap_test.c')
-            self.assertEqual(chosen - self.turns[commit] | {'spin', 'mutants', 'unit-heap_test'},
-                             {'spin', 'mutants', 'unit-heap_test'})
-            self.assertLessEqual({'spin', 'mutants', 'unit-heap_test'}, chosen)
+            self.assertEqual(chosen, self.turns[commit] | {'spin', 'mutants', 'unit-heap_test'})
 
 
 class Times(unittest.TestCase):

@@ -1,20 +1,22 @@
 """Chooses what CI runs for a submission: all tiers, except that some jobs take turns.
 
-Those are the suites of suites.ROTATING, and the runs without sanitizers of whatever also runs with them. Each runs on
-one commit in TURNS, by the commit's hash. It runs on every commit while its program, or a file that it covers, differs
-from the last release. `make release-test` runs everything.
+Those are the suites of suites.ROTATING, and one of the two runs of whatever is also tested under ASan: the plain one,
+unless ASan makes it slow. Each runs on one commit in TURNS, by the commit's hash. A plain job also runs while its
+program, or a file that it covers, differs from the last release. `make release-test` runs everything.
 """
 import collections
 
 from . import changes, jobs, suites, times
 
 TURNS = 4
+SLOW_UNDER_ASAN_S = 20      # of recorded CPU time
 
 
 def turns(everything):
     """{group: turn} of the jobs that take turns. They are dealt out by their cost, so all turns take about as long."""
-    groups = {job.group for job in everything}
-    rotating = {job.group for job in everything if job.suite in suites.ROTATING or job.group + '-asan' in groups}
+    rotating = {job.group for job in everything if job.suite in suites.ROTATING}
+    rotating |= {job.group if times.recorded(job.group).cpu_s > SLOW_UNDER_ASAN_S else job.suite
+                 for job in everything if job.group.endswith('-asan')}
     ordered = sorted(rotating, key=lambda group: (-times.recorded(group).cpu_s, group))
     return {group: place % TURNS for place, group in enumerate(ordered)}
 
@@ -22,7 +24,7 @@ def turns(everything):
 def choose(everything, commit, changed_files):
     turn_of, turn = turns(everything), int(commit, 16) % TURNS
     changed = set().union(*map(changes.running, changed_files))
-    return [job for job in everything if turn_of.get(job.group, turn) == turn or job.suite in changed]
+    return [job for job in everything if turn_of.get(job.group, turn) == turn or job.group in changed]
 
 
 def cost_by_area():

@@ -15,11 +15,11 @@ Time = collections.namedtuple('Time', 'seconds cpu_s')
 
 # Seconds of CPU time for an average submission. An area is a directory of test/ or test/blackbox/.
 BUDGETS = {
-    'admin': 20, 'apps': 130, 'archive': 110, 'client_suites': 40, 'clients': 350, 'cluster': 400, 'commands': 170,
-    'config': 60, 'console': 80, 'differential': 70, 'docs': 30, 'home': 210, 'kubernetes': 40, 'load': 50,
-    'maelstrom': 30, 'memory': 580, 'migration': 160, 'models': 20, 'persistence': 80, 'placement': 130,
-    'released': 200, 'scripting': 50, 'search': 50, 'shards': 50, 'sim': 760, 'spin': 30, 'tcl': 180, 'telemetry': 130,
-    'tools': 60, 'unit': 280, 'upgrade': 60,
+    'admin': 30, 'apps': 90, 'archive': 100, 'client_suites': 60, 'clients': 200, 'cluster': 460, 'commands': 110,
+    'config': 50, 'console': 60, 'differential': 50, 'docs': 30, 'home': 200, 'kubernetes': 40, 'load': 60,
+    'maelstrom': 30, 'memory': 680, 'migration': 90, 'models': 20, 'persistence': 60, 'placement': 120, 'released': 90,
+    'scripting': 40, 'search': 50, 'shards': 40, 'sim': 370, 'spin': 30, 'tcl': 110, 'telemetry': 70, 'tools': 50,
+    'unit': 740, 'upgrade': 90,
 }
 
 
