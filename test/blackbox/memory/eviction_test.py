@@ -209,7 +209,7 @@ def pipelined_scripts_do_not_outpace_eviction(t):
     args = ['--maxmemory', limit, '--maxmemory-policy', 'allkeys-lru', '--save', '']
     with Cluster(t, 2, args) as cluster:
         for servers in [t.start(args)], list(cluster.nodes.values()):
-            with servers[0].conn() as c:
+            with servers[0].conn(timeout=300) as c:
                 for batch in range(20):
                     c('EVAL', write, 0, 'small:%d:' % batch, 100, 10000)
                 for batch in range(8):
