@@ -43,9 +43,9 @@ REQUEST_PATH     := resp/parser shard/round shard/dispatch/dispatch store/partit
 $(REQUEST_PATH:%=$(OUT)/src/%.o): CFLAGS.release += $(USED_SHORT_LOOPS)
 CFLAGS.debug     := -O0 -g3 -DWEFT_DEBUG=1
 # With sanitizers, -Og -g1 builds in half the time of -O1 -g, and their reports need only line numbers. At -Og,
-# gcc cannot inline all that xxhash.h demands.
+# gcc cannot inline all that xxhash.h demands. The check for uses after return would double the time of tests.
 CFLAGS.asan      := -Og -g1 -Wno-format-truncation -Wno-maybe-uninitialized -DXXH_NO_INLINE_HINTS=1 -DWEFT_DEBUG=1 \
-    -fsanitize=address,undefined -fno-sanitize-recover=all -fno-omit-frame-pointer
+    -fsanitize=address,undefined -fno-sanitize-recover=all -fno-omit-frame-pointer --param=asan-use-after-return=0
 CFLAGS.tsan      := -O1 -g -Wno-format-truncation -Wno-tsan -DWEFT_DEBUG=1 -fsanitize=thread
 # For test/blackbox/shards/race_test.py. Without optimization, it builds in less than half the time of tsan.
 CFLAGS.race      := -O0 -g1 -Wno-format-truncation -Wno-tsan -DWEFT_DEBUG=1 -fsanitize=thread
