@@ -121,8 +121,12 @@ def a_command_that_was_given_up_never_runs(t):
 def a_reply_beyond_the_budget_gets_an_error(t):
     with placed(t, 3, 1, '--cluster-backlog-size', '1mb') as cluster:
         key = key_on(cluster, 2)
-        cluster.nodes[2].conn()('SET', key, b'v' * 500000)
+        incompressible = os.urandom(500000)
+        cluster.nodes[2].conn()('SET', key, incompressible)
+        before = number(cluster, 2, 'sent_bytes')
         c = send_unanswered(cluster, 1, 2, key + 'n', [('INCR', key + 'n'), ('GET', key)])
+        # A reply that is still queued at the reset is sent on the next link, and counts against no budget.
+        wait_until(lambda: number(cluster, 2, 'sent_bytes') - before > len(incompressible), 60, 'the reply is sent')
         reset(cluster)
         fails(c.read(), 'UNCERTAIN')
         fails(c.read(), 'TRYAGAIN')
