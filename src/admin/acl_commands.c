@@ -8,6 +8,7 @@
 #include "acl/file.h"
 #include "admin/config.h"
 #include "cluster/settings/settings.h"
+#include "cluster/settings/obstacles.h"
 #include "cluster/settings/versions.h"
 #include "config/config_text.h"
 #include "shard/control.h"
@@ -406,7 +407,7 @@ static bool load_text(struct shard *shard, struct slice text, struct buffer *why
                                          settings_are_shared(shard) ? &files : NULL, &as_at_start, why);
     config_free(&files);
     if (!loaded) return false;
-    versions_note_users(shard, shard_config(shard), as_at_start ? as_at_start : loaded);
+    obstacles_note_users(shard, shard_config(shard), as_at_start ? as_at_start : loaded);
     char reason[CONFIG_ERROR_MAX];
     for (uint32_t i = 0; i < loaded->count; i++) {
         if (versions_allow_user(shard, acl_at(loaded, i), reason)) continue;
@@ -477,7 +478,7 @@ static void finish_save(struct shard *shard, struct disk_job *job, struct scatte
         refuse_save(shard, job->result, part);
     else
         settings_note_saved_users(shard, use->users, use->text_sum);
-    if (!job->result) versions_note_users(shard, &use->config, use->users);
+    if (!job->result) obstacles_note_users(shard, &use->config, use->users);
     acl_release(use->users);
     config_free(&use->config);
     if (!job->result) settings_commit(shard);

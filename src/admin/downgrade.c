@@ -1,11 +1,12 @@
 /* INFO's answer to whether the last release could open this node's files.
  *
- * It could unless they have a word that it lacks (cluster/settings/versions.h), or a format of the table
+ * It could unless they have a word that it lacks (cluster/settings/obstacles.h), or a format of the table
  * below. Tests: test/blackbox/upgrade/downgrade_test.py. */
 #include "admin/info.h"
 #include "cluster/cluster.h"
 #include "cluster/membership/protocol.h"
-#include "cluster/settings/versions.h"
+#include "cluster/settings/obstacles.h"
+#include "config/last_release.h"
 
 static bool requires_new_protocol(const struct node *node)
 {
@@ -29,7 +30,7 @@ void info_downgrade(const struct snapshot *s, struct buffer *out)
     const char *obstacle = nullptr;
     for (size_t i = 0; i < ARRAY_LEN(formats) && !obstacle; i++)
         if (formats[i].is_stored(s->node)) obstacle = formats[i].obstacle;
-    if (!obstacle && versions_find_obstacle(s->node, word_obstacle)) obstacle = word_obstacle;
+    if (!obstacle && obstacles_find(s->node, word_obstacle)) obstacle = word_obstacle;
     info_text(out, "downgrade_version", last_release_version);
     info_text(out, "downgrade_possible", obstacle ? "no" : "yes");
     info_text(out, "downgrade_obstacle", obstacle ? obstacle : "none");

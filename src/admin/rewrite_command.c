@@ -6,7 +6,7 @@
 
 #include "admin/config.h"
 #include "cluster/settings/settings.h"
-#include "cluster/settings/versions.h"
+#include "cluster/settings/obstacles.h"
 #include "cluster/shard/shared_config.h"
 #include "config/config_environment.h"
 #include "config/config_included.h"
@@ -130,9 +130,9 @@ static void note_written(struct shard *shard, struct rewrite *own)
 {
     if (own->saved_users_sum) settings_note_saved_users(shard, own->users, own->saved_users_sum);
     if (!own->job.result) settings_note_rewrite(shard, &own->config, own->users);
-    if (!own->job.result) versions_note_config(shard, &own->config);
+    if (!own->job.result) obstacles_note_config(shard, &own->config);
     if (own->saved_users_sum || (!own->job.result && !own->config.aclfile.len))
-        versions_note_users(shard, &own->config, own->users);
+        obstacles_note_users(shard, &own->config, own->users);
     config_free(&own->config);
     acl_release(own->users);
 }

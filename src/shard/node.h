@@ -244,7 +244,7 @@ struct node_load {
 enum node_file { NODE_FILE_CONFIG, NODE_FILE_USERS, NODE_FILE_SETTINGS, NODE_FILES };
 #define NODE_OBSTACLE_MAX 256
 
-/* Why the last release could not read each of these files, or "" (cluster/settings/versions.h). */
+/* Why the last release could not read each of these files, or "" (cluster/settings/obstacles.h). */
 struct node_downgrade {
     struct io_mutex lock;
     char obstacles[NODE_FILES][NODE_OBSTACLE_MAX];

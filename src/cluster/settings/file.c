@@ -124,7 +124,7 @@ static void end_write(struct shard *shard, struct settings *settings, int error)
                      "Cannot store the shared users and settings in %.500s: %s. Until it can, this node "
                      "depends on its peers for them after a restart",
                      last->path, strerror(-error));
-    if (!error) versions_note_entries(shard, last->obstacle);
+    if (!error) obstacles_note_entries(shard, last->obstacle);
     settings->has_failed = error != 0;
     settings->is_unstored |= settings->has_failed;
     const int64_t pause_us = PAUSE_PER_USE * (now_us - last->began_us);
@@ -143,8 +143,8 @@ static void begin_write(struct shard *shard, struct settings *settings, bool blo
     next->commits = atomic_load(&settings->commits);
     memcpy(next->path, settings->path, sizeof next->path);
     encode_file(settings, &next->file);
-    if (settings->is_shared) versions_inspect_entries(settings, next->obstacle);
-    if (next->obstacle[0]) versions_note_entries(shard, next->obstacle);
+    if (settings->is_shared) obstacles_inspect_entries(settings, next->obstacle);
+    if (next->obstacle[0]) obstacles_note_entries(shard, next->obstacle);
     settings->is_unstored = false;
     if (blocks)
         end_write(shard, settings, write_file(shard_io(shard), &next->write.job));

@@ -4,6 +4,7 @@
 
 #include "cluster/settings/rule.h"
 #include "cluster/settings/settings.h"
+#include "cluster/settings/obstacles.h"
 #include "cluster/settings/versions.h"
 #include "cluster/shard/peers.h"
 #include "cluster/state_write.h"
@@ -111,7 +112,7 @@ struct settings {
         struct state_write write;
         char path[LOG_PATH_MAX];
         struct buffer file;
-        char obstacle[NODE_OBSTACLE_MAX]; /* versions_inspect_entries() of that */
+        char obstacle[NODE_OBSTACLE_MAX]; /* obstacles_inspect_entries() of that */
         int64_t began_us;
         uint32_t commits;
         bool is_open; /* shard 0 has yet to see its end */
@@ -259,14 +260,19 @@ void edits_get_in_force(struct shard *shard, struct slice name, struct config_te
 
 /* ---- versions.c ---- */
 
+bool versions_user_has_new_word(const struct acl_user *user, char word[NEW_WORD_MAX]);
+bool versions_entry_has_new_word(struct settings_item item, struct slice value, char word[NEW_WORD_MAX]);
 bool versions_edit_has_new_word(const struct settings *settings, struct settings_item item,
                                 const struct edit *edit, char word[NEW_WORD_MAX]);
 /* Must the edit wait, because a member may not understand it? `shard` is NULL before the start. */
 bool versions_delay_edit(const struct shard *shard, struct settings *settings, struct settings_item item,
                          const struct edit *edit, enum contact contact);
+
+/* ---- obstacles.c ---- */
+
 /* Says which entry the last release would not understand. Empty: none. */
-void versions_inspect_entries(const struct settings *settings, char obstacle[NODE_OBSTACLE_MAX]);
-void versions_note_entries(struct shard *shard, const char *obstacle); /* once they are stored */
+void obstacles_inspect_entries(const struct settings *settings, char obstacle[NODE_OBSTACLE_MAX]);
+void obstacles_note_entries(struct shard *shard, const char *obstacle); /* once they are stored */
 
 /* ---- apply.c ---- */
 

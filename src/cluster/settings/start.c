@@ -62,15 +62,15 @@ bool settings_start_users(struct shard *shard)
     const struct config *config = shard_config(shard);
     struct config files;
     settings_copy_configured(shard, &files);
-    versions_note_config(shard, &files);
-    versions_note_users(shard, &files, shard_node(shard)->acl);
+    obstacles_note_config(shard, &files);
+    obstacles_note_users(shard, &files, shard_node(shard)->acl);
     config_free(&files);
     if (!settings) return true;
     bool has_memory = true;
     if (settings->is_shared) {
         char obstacle[NODE_OBSTACLE_MAX];
-        versions_inspect_entries(settings, obstacle);
-        versions_note_entries(shard, obstacle);
+        obstacles_inspect_entries(settings, obstacle);
+        obstacles_note_entries(shard, obstacle);
         settings->started_users = acl_retain(shard_node(shard)->acl);
         settings->written_users = acl_retain(shard_node(shard)->acl);
         has_memory = (settings->knows_last_start || settings_recall_old_users(settings, config)) &&

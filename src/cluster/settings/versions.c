@@ -11,7 +11,7 @@
 static_assert(PROTOCOL_NEWEST > PROTOCOL_OLDEST,
               "a member's protocol shows whether it runs the last release");
 
-static bool user_has_new_word(const struct acl_user *user, char word[NEW_WORD_MAX])
+bool versions_user_has_new_word(const struct acl_user *user, char word[NEW_WORD_MAX])
 {
     struct buffer rules = {0};
     acl_file_store_rules(user, &rules);
@@ -70,7 +70,7 @@ bool versions_allow_user(const struct shard *shard, const struct acl_user *user,
                          char reason[CONFIG_ERROR_MAX])
 {
     char word[NEW_WORD_MAX];
-    if (!settings_are_shared(shard) || !may_have_old_member(shard) || !user_has_new_word(user, word))
+    if (!settings_are_shared(shard) || !may_have_old_member(shard) || !versions_user_has_new_word(user, word))
         return true;
     explain(shard, word, &user->name, reason);
     return false;
@@ -110,7 +110,7 @@ bool versions_allow_new_rules(const struct shard *shard, const struct acl_user *
 
 /* ---- edits ---- */
 
-static bool entry_has_new_word(struct settings_item item, struct slice value, char word[NEW_WORD_MAX])
+bool versions_entry_has_new_word(struct settings_item item, struct slice value, char word[NEW_WORD_MAX])
 {
     if (item.kind == SETTINGS_USER) return last_release_lacks_rule(value, word);
     return item.kind == SETTINGS_DIRECTIVE && config_is_shareable(item.name) &&
@@ -122,8 +122,8 @@ bool versions_edit_has_new_word(const struct settings *settings, struct settings
 {
     /* A user's first entry begins with what the files said before. */
     const bool shares_old_rules = item.kind == SETTINGS_USER && !settings_find(settings, item).life;
-    return entry_has_new_word(item, edit->now.value, word) ||
-           (shares_old_rules && entry_has_new_word(item, edit->was.value, word));
+    return versions_entry_has_new_word(item, edit->now.value, word) ||
+           (shares_old_rules && versions_entry_has_new_word(item, edit->was.value, word));
 }
 
 bool versions_delay_edit(const struct shard *shard, struct settings *settings, struct settings_item item,
@@ -138,81 +138,4 @@ bool versions_delay_edit(const struct shard *shard, struct settings *settings, s
     explain(shard, word, item.kind == SETTINGS_USER ? &item.name : nullptr, reason);
     settings_say(settings, CONFIG_LOG_WARNING, "An edit of this node's files waits: %s", reason);
     return true;
-}
-
-/* ---- this node's files ---- */
-
-static void publish(struct shard *shard, enum node_file file, const char *obstacle)
-{
-    struct node_downgrade *downgrade = &shard_node(shard)->downgrade;
-    io_mutex_lock(&downgrade->lock);
-    snprintf(downgrade->obstacles[file], NODE_OBSTACLE_MAX, "%s", obstacle);
-    io_mutex_unlock(&downgrade->lock);
-}
-
-static void describe_user(const char *kind, struct slice name, const char *word,
-                          char obstacle[NODE_OBSTACLE_MAX])
-{
-    char shown[80] = "";
-    settings_append_name(shown, sizeof shown, name, sizeof shown);
-    snprintf(obstacle, NODE_OBSTACLE_MAX, "the %s user '%s' has the rule '%s'", kind, shown, word);
-}
-
-void versions_note_config(struct shard *shard, const struct config *config)
-{
-    char word[NEW_WORD_MAX];
-    char obstacle[NODE_OBSTACLE_MAX] = "";
-    if (last_release_lacks_config(config, word))
-        snprintf(obstacle, sizeof obstacle, "the configuration has '%s'", word);
-    publish(shard, NODE_FILE_CONFIG, obstacle);
-}
-
-void versions_note_users(struct shard *shard, const struct config *config, const struct acl *users)
-{
-    char word[NEW_WORD_MAX];
-    char obstacle[NODE_OBSTACLE_MAX] = "";
-    for (uint32_t i = 0; i < users->count && !obstacle[0]; i++)
-        if (user_has_new_word(acl_at(users, i), word))
-            describe_user("configured", acl_at(users, i)->name, word, obstacle);
-    /* Included files are never rewritten, and are read even if their users are overridden. */
-    for (const char *at = config->included_users.ptr; *at && !obstacle[0]; at = strchr(at, '\n') + 1) {
-        const char *name = at + strlen("user ");
-        const char *rules = name + strcspn(name, " \n");
-        if (last_release_lacks_rule((struct slice){rules, strcspn(rules, "\n")}, word))
-            describe_user("included", (struct slice){name, (size_t)(rules - name)}, word, obstacle);
-    }
-    publish(shard, NODE_FILE_USERS, obstacle);
-}
-
-void versions_inspect_entries(const struct settings *settings, char obstacle[NODE_OBSTACLE_MAX])
-{
-    char word[NEW_WORD_MAX];
-    obstacle[0] = '\0';
-    for (size_t i = 0; i < settings->entries.live.count && !obstacle[0]; i++) {
-        const struct settings_item item = settings_item_of(settings->entries.live.entries[i]);
-        const struct setting entry = item.kind == SETTINGS_DIRECTIVE
-                                         ? settings_find_directive(settings, item.name)
-                                         : settings_find(settings, item);
-        if (!setting_exists(&entry) || !entry_has_new_word(item, entry.value, word)) continue;
-        if (item.kind == SETTINGS_USER)
-            describe_user("shared", item.name, word, obstacle);
-        else
-            snprintf(obstacle, NODE_OBSTACLE_MAX, "the shared settings have '%s'", word);
-    }
-}
-
-void versions_note_entries(struct shard *shard, const char *obstacle)
-{
-    publish(shard, NODE_FILE_SETTINGS, obstacle);
-}
-
-bool versions_find_obstacle(const struct node *node, char obstacle[NODE_OBSTACLE_MAX])
-{
-    struct node_downgrade *downgrade = (struct node_downgrade *)(uintptr_t)&node->downgrade; /* to lock it */
-    obstacle[0] = '\0';
-    io_mutex_lock(&downgrade->lock);
-    for (size_t file = 0; file < NODE_FILES && !obstacle[0]; file++)
-        memcpy(obstacle, downgrade->obstacles[file], NODE_OBSTACLE_MAX);
-    io_mutex_unlock(&downgrade->lock);
-    return obstacle[0];
 }

@@ -12,8 +12,7 @@
 #include "config/last_release.h"
 #include "shard/service.h"
 
-/* ---- commands. False: `reason` names the word, the member and the remedy ---- */
-
+/* False: `reason` names the word, the member and the remedy. */
 bool versions_allow_user(const struct shard *shard, const struct acl_user *user,
                          char reason[CONFIG_ERROR_MAX]);
 /* For CONFIG SET, with any name of the directive. `next` has its new value. */
@@ -22,13 +21,5 @@ bool versions_allow_directive(const struct shard *shard, const struct config *ne
 /* Shard 0. False if the user's entry has rules of a later release, which the change would drop. */
 bool versions_allow_new_rules(const struct shard *shard, const struct acl_user *before,
                               const struct acl_user *after, char reason[CONFIG_ERROR_MAX]);
-
-/* ---- any shard notes the new words in files that it has read or written, for INFO ---- */
-
-void versions_note_config(struct shard *shard, const struct config *config);
-void versions_note_users(struct shard *shard, const struct config *config, const struct acl *users);
-
-/* Any thread. False: no file has one. */
-bool versions_find_obstacle(const struct node *node, char obstacle[NODE_OBSTACLE_MAX]);
 
 #endif
