@@ -227,10 +227,21 @@ static bool was_source(const struct process *process)
     return false;
 }
 
+/* A starting node applies frames by partition, even before its repair has brought anything. Without
+ * persistence, their causes may have ended with the earlier start of this one. */
+static bool may_have_lost_causes(const struct process *process)
+{
+    const struct run *run = process->run;
+    for (const struct process *other = run->processes; other < run->processes + run->plan.nodes; other++)
+        if (other != process && other->up && run->peers->is_half_repaired[other->index]) return !run->plan.log;
+    return false;
+}
+
 void peers_process_starts(struct process *process)
 {
     struct watch *watch = &process->run->peers->watches[process->index];
-    if (was_source(process)) process->run->peers->broken_repair_us = run_now_us(process->run);
+    if (was_source(process) || may_have_lost_causes(process))
+        process->run->peers->broken_repair_us = run_now_us(process->run);
     *watch = (struct watch){.looked_us = run_now_us(process->run), .version = watch->version};
     writes_process_starts(process);
 }
