@@ -8,6 +8,7 @@
 #include "acl/internal.h"
 #include "config/config_encoding.h"
 #include "config/config_text.h"
+#include "config/last_release.h"
 
 bool acl_file_has_blanks(struct slice text)
 {
@@ -167,6 +168,8 @@ static void read_line(struct reading *reading, struct slice line)
                  words.items[1].ptr, reading->line);
     } else {
         for (size_t i = 2; i < words.count; i++) words.items[i] = config_trim(words.items[i]);
+        if (!reading->acl->new_word[0])
+            last_release_lacks_user(words.items + 1, words.count - 1, reading->acl->new_word);
         struct acl_user *user = acl_user_create(words.items[1], reading->all_channels);
         if (user) apply(reading, user, words.items + 2, words.count - 2);
         if (!user || !acl_add(reading->acl, user)) reading->why->failed = true;

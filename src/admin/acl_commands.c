@@ -407,7 +407,7 @@ static bool load_text(struct shard *shard, struct slice text, struct buffer *why
                                          settings_are_shared(shard) ? &files : NULL, &as_at_start, why);
     config_free(&files);
     if (!loaded) return false;
-    obstacles_note_users(shard, shard_config(shard), as_at_start ? as_at_start : loaded);
+    obstacles_note_read_users(shard, loaded);
     char reason[CONFIG_ERROR_MAX];
     for (uint32_t i = 0; i < loaded->count; i++) {
         if (versions_allow_user(shard, acl_at(loaded, i), reason)) continue;
@@ -478,7 +478,7 @@ static void finish_save(struct shard *shard, struct disk_job *job, struct scatte
         refuse_save(shard, job->result, part);
     else
         settings_note_saved_users(shard, use->users, use->text_sum);
-    if (!job->result) obstacles_note_users(shard, &use->config, use->users);
+    if (!job->result) obstacles_note_saved_users(shard, use->users);
     acl_release(use->users);
     config_free(&use->config);
     if (!job->result) settings_commit(shard);
@@ -486,7 +486,13 @@ static void finish_save(struct shard *shard, struct disk_job *job, struct scatte
 
 void cmd_acl_save(struct command_context *ctx)
 {
-    use_file(ctx, (struct disk_job){.prepare = prepare_save, .file.run = run_save, .finish = finish_save});
+    uint16_t count;
+    const char *refusal = scatter_parts(ctx, &count) ? NULL : versions_refuse_overwrite(ctx->shard);
+    if (refusal)
+        reply_error(ctx->reply, refusal);
+    else
+        use_file(ctx,
+                 (struct disk_job){.prepare = prepare_save, .file.run = run_save, .finish = finish_save});
 }
 
 /* ---- the log ---- */

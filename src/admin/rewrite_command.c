@@ -7,6 +7,7 @@
 #include "admin/config.h"
 #include "cluster/settings/settings.h"
 #include "cluster/settings/obstacles.h"
+#include "cluster/settings/versions.h"
 #include "cluster/shard/shared_config.h"
 #include "config/config_environment.h"
 #include "config/config_included.h"
@@ -22,7 +23,8 @@ struct rewrite {
     struct config config; /* as it is in force, and in the end as it was written */
     struct acl *users;    /* a reference */
     bool has_memory, has_replaced_password;
-    uint64_t saved_users_sum; /* of the ACL file's new text; 0: it has not been written */
+    uint64_t saved_users_sum;    /* of the ACL file's new text; 0: it has not been written */
+    char new_word[NEW_WORD_MAX]; /* of the configuration file's new text */
 };
 
 /* With shared users, another member may have replaced the password of this node's `requirepass`. */
@@ -106,6 +108,7 @@ static int write_files(struct io *io, struct rewrite *own, const struct config *
                                (struct slice){old ? old : "", len}, own->writes_defaults, &fresh_len);
     }
     buffer_free(&users);
+    if (fresh) last_release_lacks_config((struct slice){fresh, fresh_len}, own->new_word);
     error = fresh ? io_file_store_atomic(io, config->file.ptr, fresh, fresh_len) : -ENOMEM;
     free(fresh);
     free(old);
@@ -130,9 +133,8 @@ static void note_written(struct shard *shard, struct rewrite *own)
 {
     if (own->saved_users_sum) settings_note_saved_users(shard, own->users, own->saved_users_sum);
     if (!own->job.result) settings_note_rewrite(shard, &own->config, own->users);
-    if (!own->job.result) obstacles_note_config(shard, &own->config);
-    if (own->saved_users_sum || (!own->job.result && !own->config.aclfile.len))
-        obstacles_note_users(shard, &own->config, own->users);
+    if (own->saved_users_sum) obstacles_note_saved_users(shard, own->users);
+    if (!own->job.result) obstacles_note_rewrite(shard, own->new_word);
     config_free(&own->config);
     acl_release(own->users);
 }
@@ -163,6 +165,11 @@ static void begin(struct shard *shard, void *argument, struct scatter_part *part
 
 static void ask(struct command_context *ctx)
 {
+    const char *refusal = versions_refuse_overwrite(ctx->shard);
+    if (refusal) {
+        reply_error(ctx->reply, refusal);
+        return;
+    }
     struct rewrite *own = scatter_argument(ctx, sizeof *own);
     if (!own) return;
     own->job = (struct disk_job){.prepare = copy_state, .file.run = rewrite_files, .finish = finish};

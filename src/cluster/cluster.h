@@ -248,7 +248,8 @@ struct cluster {
     _Alignas(64) _Atomic int64_t floor_ms; /* no command sees an earlier time */
     _Atomic int64_t zero_us;               /* the cluster's time minus the monotonic clock */
     _Atomic bool serves;
-    _Atomic unsigned rules; /* member_table_rules() */
+    _Atomic unsigned rules;       /* member_table_rules() */
+    _Atomic bool shares_new_word; /* from shard 0: settings/versions.h */
     struct cluster_site sites[ORIGIN_NODES];
     _Atomic uint64_t other_sites;                           /* the node IDs there */
     _Atomic uint64_t unreplicated_us, unreplicated_changes; /* this node's writes that no other site has */

@@ -426,6 +426,8 @@ void peer_receive(struct cluster_link *link, uint8_t *message, size_t len);
 size_t peer_message_begin(struct cluster_link *link, enum link_message kind);   /* after any new aliases */
 struct replog *peer_read_log(struct cluster_link *link, struct reader *reader); /* NULL: the link fails */
 void peer_gossip(struct cluster_link *link);
+unsigned peer_required_protocol(const struct cluster_thread *t);
+bool peer_fail_if_outdated(struct cluster_link *link); /* the requirement can rise while it is open */
 void peer_follow(struct cluster_link *link, uint64_t origin, bool follows);
 
 /* ---- origins/aliases.c, origins/retire.c ---- */

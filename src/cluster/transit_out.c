@@ -319,6 +319,8 @@ static void fill(struct cluster_link *link)
 {
     struct transit_peer *peer = &link->thread->transit_peers->of[link->log->node];
     if (!transit_uses(link) || peer->suspended_us || peer->awaits_position) return;
+    /* Shard 0 raises the requirement before it queues settings that an older member would misread. */
+    if (UNLIKELY(link->protocol < PROTOCOL_NEWEST) && peer_fail_if_outdated(link)) return;
     if (link_has_room(link, CHANNEL_COMMANDS)) {
         send_queue(link, peer, false);
         if (link_has_room(link, CHANNEL_LARGE)) send_queue(link, peer, true);

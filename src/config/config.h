@@ -177,6 +177,8 @@ static inline bool config_may_be_rewritten(enum config_author author, bool is_up
     return author == CONFIG_BY_REWRITE || (author == CONFIG_BY_FILE && is_upgraded);
 }
 
+constexpr size_t NEW_WORD_MAX = 96; /* last_release.h */
+
 struct config {
     /* weft */
     int64_t shards; /* 0: one per CPU */
@@ -336,6 +338,8 @@ struct config {
     uint8_t authors[CONFIG_ROWS_MAX];    /* enum config_author, of the values at the start */
     bool from_include[CONFIG_ROWS_MAX];  /* config_included.h */
     struct config_text included_files;   /* their paths, one a line */
+    /* The first that config_load() has read in the main file, and in any other source; or "". */
+    char new_word_in_file[NEW_WORD_MAX], new_word_elsewhere[NEW_WORD_MAX];
 };
 
 void config_init(struct config *config); /* the defaults */

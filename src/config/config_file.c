@@ -19,6 +19,7 @@
 #include "config/config_environment.h"
 #include "config/config_load.h"
 #include "config/config_text.h"
+#include "config/last_release.h"
 
 #define CONFIG_DEPTH_MAX 16
 #define CONFIG_FILES_MAX 256
@@ -53,6 +54,14 @@ static void note_idle(struct load *load, const struct config_row *row, bool is_d
     config_text_format(&sentence, "%s has no effect here because %s", row->name, row->reason);
     note(load, sentence.ptr);
     config_text_free(&sentence);
+}
+
+static void note_new_word(struct load *load, const struct config_row *row, const struct slice *words,
+                          size_t count)
+{
+    struct config *config = load->config;
+    char *word = load->source == CONFIG_SOURCE_FILE ? config->new_word_in_file : config->new_word_elsewhere;
+    if (!word[0]) last_release_lacks_words(row, words, count, word);
 }
 
 /* ---- include ---- */
@@ -154,6 +163,7 @@ static bool apply_file_row(struct load *load, const struct config_row *row, cons
         REASON("Bad directive or wrong number of arguments");
         return false;
     }
+    note_new_word(load, row, words->items + 1, count);
     if (!strcmp(row->name, "include")) return load_include(load, words->items[1]);
     if (!strcmp(row->name, "rename-command")) return rename_add(load, words->items[1], words->items[2]);
     if (!strcmp(row->name, "user")) return config_users_declare(load, words->items + 1, count);
@@ -193,6 +203,7 @@ static bool set_save(struct load *load, const struct config_row *row, const stru
 static bool set_words(struct load *load, const struct config_row *row, const struct slice *words,
                       size_t count)
 {
+    note_new_word(load, row, words, count);
     if (row->special == CONFIG_SPECIAL_SAVE) return set_save(load, row, words, count);
     if (!config_row_set(load->config, row, words, count, load->reason)) return false;
     if (strcmp(row->name, "locale-collate") || !load->loader->locale) return true;

@@ -5,10 +5,12 @@
  *     directives   "name=" and then "min..max", the words of an enum with commas between them, or nothing */
 #include "config/last_release.h"
 
+#include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "config/config_encoding.h"
 #include "config/config_table.h"
 #include "config/config_text.h"
 #include "config/last_release.def"
@@ -21,6 +23,7 @@ static const char *find(const char *list, const char *before, struct slice name,
     char item[NEW_WORD_MAX];
     if (name.len >= sizeof item) return nullptr;
     const int len = snprintf(item, sizeof item, "%s%.*s%s", before, (int)name.len, name.ptr, after);
+    for (char *at = item; *at; at++) *at = (char)tolower((unsigned char)*at);
     const char *found = len < (int)sizeof item ? strstr(list, item) : nullptr;
     return found ? found + len : nullptr;
 }
@@ -117,28 +120,49 @@ bool last_release_lacks_directive(struct slice name, struct slice value, char wo
     return true;
 }
 
-/* CONFIG REWRITE keeps a directive's line even after a return to the default. */
-static bool is_given(const struct config *config, size_t index)
+/* ---- text ---- */
+
+bool last_release_lacks_user(const struct slice *words, size_t count, char word[NEW_WORD_MAX])
 {
-    const struct config_row *row = &config_rows[index];
-    return config->authors[index] != CONFIG_BY_DEFAULT || config->stamps[index] ||
-           (row->kind != CONFIG_KIND_FILE && !config_row_is_implied(config, row));
+    char rule[NEW_WORD_MAX];
+    for (size_t i = 1; i < count; i++) {
+        /* A password may contain spaces, and no part of it may be shown. */
+        if (!words[i].len || strchr("><!", words[i].ptr[0]) || !last_release_lacks_rule(words[i], rule))
+            continue;
+        snprintf(word, NEW_WORD_MAX, "user %.*s %.56s", (int)(words[0].len < 32 ? words[0].len : 32),
+                 words[0].ptr, rule);
+        return true;
+    }
+    return false;
 }
 
-bool last_release_lacks_config(const struct config *config, char word[NEW_WORD_MAX])
+bool last_release_lacks_words(const struct config_row *row, const struct slice *words, size_t count,
+                              char word[NEW_WORD_MAX])
 {
-    struct config asked;
-    const struct config *values = config_copy_asked(&asked, config) ? &asked : config;
-    bool lacks = false;
-    for (size_t i = 0; i < config_row_count && !lacks; i++) {
-        const struct config_row *row = &config_rows[i];
-        if (!is_given(values, i)) continue;
-        struct config_text value;
-        config_text_init_fallible(&value);
-        if (row->kind != CONFIG_KIND_FILE) config_row_get(values, row, &value);
-        lacks = last_release_lacks_directive(config_slice(row->name), config_text_slice(&value), word);
-        config_text_free(&value);
+    if (strcmp(row->name, "user") == 0) return last_release_lacks_user(words, count, word);
+    struct config parsed = {0}; /* numbers and enums own no memory */
+    struct config_text value;
+    char reason[CONFIG_ERROR_MAX];
+    config_text_init_fallible(&value);
+    if (row->kind == CONFIG_KIND_INT || row->kind == CONFIG_KIND_MEMORY || row->kind == CONFIG_KIND_ENUM) {
+        if (!config_row_set(&parsed, row, words, count, reason)) return false;
+        config_row_get(&parsed, row, &value);
     }
-    config_free(&asked);
+    const bool lacks = last_release_lacks_directive(config_slice(row->name), config_text_slice(&value), word);
+    config_text_free(&value);
+    return lacks;
+}
+
+bool last_release_lacks_config(struct slice text, char word[NEW_WORD_MAX])
+{
+    bool lacks = false;
+    struct config_lines lines = config_lines_of(text);
+    for (struct slice line; !lacks && config_lines_next(&lines, &line);) {
+        struct config_words words;
+        if (!line.len || line.ptr[0] == '#' || !config_words_split(line, &words)) continue;
+        const struct config_row *row = words.count ? config_row_find(words.items[0]) : nullptr;
+        lacks = row && last_release_lacks_words(row, words.items + 1, words.count - 1, word);
+        config_words_free(&words);
+    }
     return lacks;
 }

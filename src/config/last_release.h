@@ -12,8 +12,6 @@
 
 #include "config/config.h"
 
-constexpr size_t NEW_WORD_MAX = 96;
-
 extern const char last_release_version[];
 
 /* These return true if they find something that the last release lacks, and then name it in `word`. */
@@ -22,7 +20,16 @@ extern const char last_release_version[];
 bool last_release_lacks_rule(struct slice rules, char word[NEW_WORD_MAX]);
 /* `name`: any name of a directive of this release. `value`: as CONFIG GET shows it. */
 bool last_release_lacks_directive(struct slice name, struct slice value, char word[NEW_WORD_MAX]);
-/* Among the directives that the node was started with, or that CONFIG REWRITE would write or has written. */
-bool last_release_lacks_config(const struct config *config, char word[NEW_WORD_MAX]);
+
+/* These judge text as it was written. An overridden word counts, since it stops that release's start too. */
+
+struct config_row;
+/* The valid words after a directive's name. */
+bool last_release_lacks_words(const struct config_row *row, const struct slice *words, size_t count,
+                              char word[NEW_WORD_MAX]);
+/* The words after `user`. The result begins with "user NAME". */
+bool last_release_lacks_user(const struct slice *words, size_t count, char word[NEW_WORD_MAX]);
+/* A configuration file in UTF-8, without what it includes. */
+bool last_release_lacks_config(struct slice text, char word[NEW_WORD_MAX]);
 
 #endif

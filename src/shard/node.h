@@ -241,7 +241,8 @@ struct node_load {
     _Atomic uint32_t acknowledged[SHARDS_MAX];
 };
 
-enum node_file { NODE_FILE_CONFIG, NODE_FILE_USERS, NODE_FILE_SETTINGS, NODE_FILES };
+/* NODE_FILE_OPTIONS: includes, variables and options, which the node never rewrites. */
+enum node_file { NODE_FILE_CONFIG, NODE_FILE_OPTIONS, NODE_FILE_USERS, NODE_FILE_SETTINGS, NODE_FILES };
 #define NODE_OBSTACLE_MAX 256
 
 /* Why the last release could not read each of these files, or "" (cluster/settings/obstacles.h). */

@@ -58,7 +58,7 @@ static struct cluster_link *create(struct cluster_thread *t, const struct member
     link->own = (struct link_greeting){.version = PROTOCOL_NEWEST,
                                        .node = (uint16_t)origin_node(effect->hello.origin),
                                        .origin = effect->hello.origin,
-                                       .oldest_version = (uint16_t)member_table_rules(&t->status->table),
+                                       .oldest_version = (uint16_t)peer_required_protocol(t),
                                        .databases = (uint16_t)effect->hello.databases,
                                        .link = effect->hello.link,
                                        .wanted = (uint16_t)effect->hello.wanted};

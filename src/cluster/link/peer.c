@@ -31,12 +31,23 @@ size_t peer_message_begin(struct cluster_link *link, enum link_message kind)
     return link_message_begin(&link->out, kind);
 }
 
+unsigned peer_required_protocol(const struct cluster_thread *t)
+{
+    const unsigned rules = member_table_rules(&t->status->table);
+    return rules < PROTOCOL_NEWEST && atomic_load(&t->shared->shares_new_word) ? PROTOCOL_NEWEST : rules;
+}
+
+bool peer_fail_if_outdated(struct cluster_link *link)
+{
+    const bool is_outdated = link->protocol < peer_required_protocol(link->thread);
+    if (is_outdated) link_fail(link, CAUSE_VERSION);
+    return is_outdated;
+}
+
 void peer_gossip(struct cluster_link *link)
 {
     const struct membership_status *status = link->thread->status;
-    if (link->protocol < member_table_rules(&status->table))
-        link_fail(link, CAUSE_VERSION); /* since it opened */
-    if (link->has_failed || link_is_congested(link, CHANNEL_CONTROL)) return;
+    if (peer_fail_if_outdated(link) || link->has_failed || link_is_congested(link, CHANNEL_CONTROL)) return;
     clock_tell(link);
     size_t begun = peer_message_begin(link, LINK_GOSSIP);
     uint8_t table[MEMBER_TABLE_BYTES_MAX];

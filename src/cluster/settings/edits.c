@@ -4,7 +4,14 @@
 #include "cluster/home/shard/service.h"
 #include "cluster/shard/shared_config.h"
 
-enum outcome { EDIT_HOLDS, EDIT_IS_IGNORED, EDIT_IS_WITHHELD, EDIT_WAITS, EDIT_LACKS_MEMORY };
+enum outcome {
+    EDIT_HOLDS,
+    EDIT_IS_IGNORED,
+    EDIT_IS_WITHHELD,
+    EDIT_WAITS,
+    EDIT_AWAITS_UPGRADE,
+    EDIT_LACKS_MEMORY
+};
 
 /* The ACL file's has no name, unlike any directive's. */
 static struct settings_item displaced_of(struct settings_item item)
@@ -291,7 +298,7 @@ static enum outcome decide(struct shard *shard, struct settings *settings, struc
     const struct edit edit = make_edit(settings, item, reading, contact == CONTACT_ALL);
     const bool is_always_shared = item.kind == SETTINGS_DIRECTIVE && settings_is_always_shared(item.name);
     const bool is_local = item.kind == SETTINGS_DIRECTIVE && !travels(settings, item, &edit);
-    if (!is_local && versions_delay_edit(shard, settings, item, &edit, contact)) return EDIT_WAITS;
+    if (!is_local && versions_delay_edit(shard, settings, item, &edit, contact)) return EDIT_AWAITS_UPGRADE;
     if (item.kind == SETTINGS_DIRECTIVE && !is_always_shared) return decide_value(settings, item, &edit);
     if (contact == CONTACT_BEFORE_START) return EDIT_WAITS;
     if (is_always_shared) return decide_cluster_value(shard, settings, item, &edit);
@@ -316,6 +323,7 @@ static bool decide_all(struct shard *shard, struct settings *settings, enum cont
         settings->users_id = 0; /* an edit that is ignored changes no entry */
     }
     bool has_edits = false;
+    bool has_delayed_edits = false;
     bool has_memory = true;
     settings->has_waiting_edits = false;
     settings->has_reported_delays &= (contact == CONTACT_NONE) == (settings->decided_contact == CONTACT_NONE);
@@ -334,9 +342,11 @@ static bool decide_all(struct shard *shard, struct settings *settings, enum cont
         const bool is_noted = reading.flags == flags || reading_put(settings, item, &reading);
         has_memory &= is_noted && outcome != EDIT_LACKS_MEMORY;
         has_edits |= reading.flags & READING_IS_EDIT || !is_noted;
+        has_delayed_edits |= outcome == EDIT_AWAITS_UPGRADE;
         settings->has_waiting_edits |= outcome >= EDIT_WAITS || !is_noted;
     }
     settings->has_edits = has_edits;
+    atomic_store(&settings->has_delayed_edits, has_delayed_edits);
     settings->has_reported_delays = contact != CONTACT_BEFORE_START;
     has_memory &= readings_share(settings);
     settings->decided_id = settings->entries.last_id;

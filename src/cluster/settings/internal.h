@@ -95,6 +95,9 @@ struct settings {
     bool has_new_peer;   /* has sent all its entries in this iteration */
     uint64_t decided_id; /* these two are what the edits were last decided by */
     enum contact decided_contact;
+    /* versions.c */
+    uint64_t inspected_id;          /* the entries up to it count in `shares_new_word` */
+    _Atomic bool has_delayed_edits; /* versions_delay_edit() has been true at the last decision */
     /* apply.c. The entries up to these ids are in force. */
     uint64_t users_id, directives_id, load_id;
     bool has_new_directives;
@@ -261,12 +264,15 @@ void edits_get_in_force(struct shard *shard, struct slice name, struct config_te
 /* ---- versions.c ---- */
 
 bool versions_user_has_new_word(const struct acl_user *user, char word[NEW_WORD_MAX]);
-bool versions_entry_has_new_word(struct settings_item item, struct slice value, char word[NEW_WORD_MAX]);
+bool versions_entry_has_new_word(const struct settings *settings, struct settings_item item,
+                                 char word[NEW_WORD_MAX]);
 bool versions_edit_has_new_word(const struct settings *settings, struct settings_item item,
                                 const struct edit *edit, char word[NEW_WORD_MAX]);
 /* Must the edit wait, because a member may not understand it? `shard` is NULL before the start. */
 bool versions_delay_edit(const struct shard *shard, struct settings *settings, struct settings_item item,
                          const struct edit *edit, enum contact contact);
+/* Updates the cluster's `shares_new_word`. Call it before entries are sent. */
+void versions_limit_links(struct shard *shard, struct settings *settings);
 
 /* ---- obstacles.c ---- */
 

@@ -13,52 +13,57 @@ static void publish(struct shard *shard, enum node_file file, const char *obstac
     io_mutex_unlock(&downgrade->lock);
 }
 
-static void describe_user(const char *kind, struct slice name, const char *word,
-                          char obstacle[NODE_OBSTACLE_MAX])
+/* `word` may have a user's name. */
+static void publish_word(struct shard *shard, enum node_file file, const char *word)
 {
-    char shown[80] = "";
-    settings_append_name(shown, sizeof shown, name, sizeof shown);
-    snprintf(obstacle, NODE_OBSTACLE_MAX, "the %s user '%s' has the rule '%s'", kind, shown, word);
+    char obstacle[NODE_OBSTACLE_MAX] = "";
+    char shown[NEW_WORD_MAX] = "";
+    settings_append_name(shown, sizeof shown, config_slice(word), sizeof shown);
+    if (word[0])
+        snprintf(obstacle, sizeof obstacle, "the %s has '%s'",
+                 file == NODE_FILE_USERS ? "ACL file" : "configuration", shown);
+    publish(shard, file, obstacle);
 }
 
-void obstacles_note_config(struct shard *shard, const struct config *config)
+void obstacles_note_start(struct shard *shard)
 {
-    char word[NEW_WORD_MAX];
-    char obstacle[NODE_OBSTACLE_MAX] = "";
-    if (last_release_lacks_config(config, word))
-        snprintf(obstacle, sizeof obstacle, "the configuration has '%s'", word);
-    publish(shard, NODE_FILE_CONFIG, obstacle);
+    const struct config *config = shard_config(shard);
+    publish_word(shard, NODE_FILE_CONFIG, config->new_word_in_file);
+    publish_word(shard, NODE_FILE_OPTIONS, config->new_word_elsewhere);
+    if (config->aclfile.len) obstacles_note_read_users(shard, shard_node(shard)->acl);
 }
 
-void obstacles_note_users(struct shard *shard, const struct config *config, const struct acl *users)
+void obstacles_note_rewrite(struct shard *shard, const char *word)
 {
-    char word[NEW_WORD_MAX];
-    char obstacle[NODE_OBSTACLE_MAX] = "";
-    for (uint32_t i = 0; i < users->count && !obstacle[0]; i++)
-        if (versions_user_has_new_word(acl_at(users, i), word))
-            describe_user("configured", acl_at(users, i)->name, word, obstacle);
-    /* Included files are never rewritten, and are read even if their users are overridden. */
-    for (const char *at = config->included_users.ptr; *at && !obstacle[0]; at = strchr(at, '\n') + 1) {
-        const char *name = at + strlen("user ");
-        const char *rules = name + strcspn(name, " \n");
-        if (last_release_lacks_rule((struct slice){rules, strcspn(rules, "\n")}, word))
-            describe_user("included", (struct slice){name, (size_t)(rules - name)}, word, obstacle);
-    }
-    publish(shard, NODE_FILE_USERS, obstacle);
+    publish_word(shard, NODE_FILE_CONFIG, word);
+}
+
+void obstacles_note_read_users(struct shard *shard, const struct acl *users)
+{
+    publish_word(shard, NODE_FILE_USERS, users->new_word);
+}
+
+void obstacles_note_saved_users(struct shard *shard, const struct acl *users)
+{
+    char rule[NEW_WORD_MAX];
+    char word[NEW_WORD_MAX] = "";
+    for (uint32_t i = 0; i < users->count && !word[0]; i++)
+        if (versions_user_has_new_word(acl_at(users, i), rule))
+            last_release_lacks_user((struct slice[]){acl_at(users, i)->name, config_slice(rule)}, 2, word);
+    publish_word(shard, NODE_FILE_USERS, word);
 }
 
 void obstacles_inspect_entries(const struct settings *settings, char obstacle[NODE_OBSTACLE_MAX])
 {
     char word[NEW_WORD_MAX];
+    char name[80] = "";
     obstacle[0] = '\0';
     for (size_t i = 0; i < settings->entries.live.count && !obstacle[0]; i++) {
         const struct settings_item item = settings_item_of(settings->entries.live.entries[i]);
-        const struct setting entry = item.kind == SETTINGS_DIRECTIVE
-                                         ? settings_find_directive(settings, item.name)
-                                         : settings_find(settings, item);
-        if (!setting_exists(&entry) || !versions_entry_has_new_word(item, entry.value, word)) continue;
+        if (!versions_entry_has_new_word(settings, item, word)) continue;
+        settings_append_name(name, sizeof name, item.name, sizeof name);
         if (item.kind == SETTINGS_USER)
-            describe_user("shared", item.name, word, obstacle);
+            snprintf(obstacle, NODE_OBSTACLE_MAX, "the shared user '%s' has the rule '%s'", name, word);
         else
             snprintf(obstacle, NODE_OBSTACLE_MAX, "the shared settings have '%s'", word);
     }

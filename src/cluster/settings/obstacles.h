@@ -8,9 +8,11 @@
 #include "acl/acl.h"
 #include "shard/service.h"
 
-/* Any shard calls these with what it has read from a file, or written to it. */
-void obstacles_note_config(struct shard *shard, const struct config *config);
-void obstacles_note_users(struct shard *shard, const struct config *config, const struct acl *users);
+void obstacles_note_start(struct shard *shard); /* once the users have been read */
+/* Any shard calls these after it has read or written a file. `word` is the first in the new text, or "". */
+void obstacles_note_rewrite(struct shard *shard, const char *word);
+void obstacles_note_read_users(struct shard *shard, const struct acl *users);
+void obstacles_note_saved_users(struct shard *shard, const struct acl *users);
 
 /* Any thread. False: no file has one. */
 bool obstacles_find(const struct node *node, char obstacle[NODE_OBSTACLE_MAX]);

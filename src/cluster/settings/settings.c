@@ -56,6 +56,7 @@ static void send_all(struct shard *shard, struct settings *settings)
 {
     const struct transit *transit = &shard_node(shard)->cluster->transit;
     const uint32_t new_links = atomic_load(&transit->sources.new_links);
+    if (UNLIKELY(settings->inspected_id != settings->entries.last_id)) versions_limit_links(shard, settings);
     if (LIKELY(!settings->has_unsent && new_links == settings->served_links)) return;
     settings->served_links = new_links;
     settings->has_unsent = false;

@@ -60,17 +60,14 @@ bool settings_start_users(struct shard *shard)
 {
     struct settings *settings = settings_of(shard);
     const struct config *config = shard_config(shard);
-    struct config files;
-    settings_copy_configured(shard, &files);
-    obstacles_note_config(shard, &files);
-    obstacles_note_users(shard, &files, shard_node(shard)->acl);
-    config_free(&files);
+    obstacles_note_start(shard);
     if (!settings) return true;
     bool has_memory = true;
     if (settings->is_shared) {
         char obstacle[NODE_OBSTACLE_MAX];
         obstacles_inspect_entries(settings, obstacle);
         obstacles_note_entries(shard, obstacle);
+        versions_limit_links(shard, settings);
         settings->started_users = acl_retain(shard_node(shard)->acl);
         settings->written_users = acl_retain(shard_node(shard)->acl);
         has_memory = (settings->knows_last_start || settings_recall_old_users(settings, config)) &&

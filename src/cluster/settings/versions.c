@@ -23,10 +23,11 @@ bool versions_user_has_new_word(const struct acl_user *user, char word[NEW_WORD_
 
 /* ---- members ---- */
 
-/* A node that has started empty and reached none of its seeds cannot tell. */
+/* One that could be linked. A node that has started empty and reached none of its seeds cannot tell. */
 static bool may_have_old_member(const struct shard *shard)
 {
     const struct cluster *cluster = shard_node(shard)->cluster;
+    if (atomic_load(&cluster->shares_new_word)) return false;
     return atomic_load(&cluster->protocol) < PROTOCOL_NEWEST ||
            atomic_load(&cluster->wholeness.has_met_nobody);
 }
@@ -108,13 +109,44 @@ bool versions_allow_new_rules(const struct shard *shard, const struct acl_user *
     return false;
 }
 
-/* ---- edits ---- */
+/* ---- entries ---- */
 
-bool versions_entry_has_new_word(struct settings_item item, struct slice value, char word[NEW_WORD_MAX])
+static bool value_has_new_word(struct settings_item item, struct slice value, char word[NEW_WORD_MAX])
 {
     if (item.kind == SETTINGS_USER) return last_release_lacks_rule(value, word);
     return item.kind == SETTINGS_DIRECTIVE && config_is_shareable(item.name) &&
            last_release_lacks_directive(item.name, value, word);
+}
+
+bool versions_entry_has_new_word(const struct settings *settings, struct settings_item item,
+                                 char word[NEW_WORD_MAX])
+{
+    if (item.kind != SETTINGS_USER && item.kind != SETTINGS_DIRECTIVE) return false;
+    const struct setting entry = item.kind == SETTINGS_USER ? settings_find(settings, item)
+                                                            : settings_find_directive(settings, item.name);
+    return setting_exists(&entry) && value_has_new_word(item, entry.value, word);
+}
+
+void versions_limit_links(struct shard *shard, struct settings *settings)
+{
+    _Atomic bool *shares_new_word = &shard_node(shard)->cluster->shares_new_word;
+    char word[NEW_WORD_MAX];
+    /* If no entry had one, only those that have changed since then can. */
+    const struct script_source *entry =
+        script_sources_after(&settings->entries, atomic_load(shares_new_word) ? 0 : settings->inspected_id);
+    while (entry && !versions_entry_has_new_word(settings, settings_item_of(entry), word))
+        entry = entry->newer;
+    atomic_store(shares_new_word, entry && settings->is_shared);
+    settings->inspected_id = settings->entries.last_id;
+}
+
+/* ---- edits ---- */
+
+const char *versions_refuse_overwrite(const struct shard *shard)
+{
+    if (!settings_are_shared(shard) || !atomic_load(&settings_of(shard)->has_delayed_edits)) return nullptr;
+    return "ERR This would overwrite an edit of this node's files that waits until all members are upgraded. "
+           "The server log names it";
 }
 
 bool versions_edit_has_new_word(const struct settings *settings, struct settings_item item,
@@ -122,8 +154,8 @@ bool versions_edit_has_new_word(const struct settings *settings, struct settings
 {
     /* A user's first entry begins with what the files said before. */
     const bool shares_old_rules = item.kind == SETTINGS_USER && !settings_find(settings, item).life;
-    return versions_entry_has_new_word(item, edit->now.value, word) ||
-           (shares_old_rules && versions_entry_has_new_word(item, edit->was.value, word));
+    return value_has_new_word(item, edit->now.value, word) ||
+           (shares_old_rules && value_has_new_word(item, edit->was.value, word));
 }
 
 bool versions_delay_edit(const struct shard *shard, struct settings *settings, struct settings_item item,

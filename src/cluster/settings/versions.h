@@ -4,6 +4,9 @@
  * release lacks (config/last_release.h), enters no shared entry while a member runs that release, whether it
  * is linked or not. A command that would share one is refused, and an edit of the files waits (edits.c).
  *
+ * Such a member may still appear later: it was forgotten, or has been downgraded. So a node links to none
+ * while one of its entries has a new word.
+ *
  * Tests: test/blackbox/upgrade/downgrade_test.py. */
 #ifndef WEFT_CLUSTER_SETTINGS_VERSIONS_H
 #define WEFT_CLUSTER_SETTINGS_VERSIONS_H
@@ -21,5 +24,8 @@ bool versions_allow_directive(const struct shard *shard, const struct config *ne
 /* Shard 0. False if the user's entry has rules of a later release, which the change would drop. */
 bool versions_allow_new_rules(const struct shard *shard, const struct acl_user *before,
                               const struct acl_user *after, char reason[CONFIG_ERROR_MAX]);
+
+/* For CONFIG REWRITE and ACL SAVE: the error while an edit waits, or NULL. */
+const char *versions_refuse_overwrite(const struct shard *shard);
 
 #endif

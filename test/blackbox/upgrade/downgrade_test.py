@@ -42,6 +42,10 @@ def server_with_new_words(t, directory):
     return str(path)
 
 
+def acl_file(node, server):
+    pathlib.Path(server.dir, 'users.acl').write_text('user app on >pw ~* +@all\n')
+
+
 def attempt(server, *words):
     with server.conn() as c:
         return c.call(*words)
@@ -102,8 +106,6 @@ def info_has_a_row_for_each_new_format(t):
 
 @suite.test
 def commands_share_no_new_word_until_all_members_understand_it(t):
-    def acl_file(node, server):
-        pathlib.Path(server.dir, 'users.acl').write_text('user app on >pw ~* +@all\n')
     with Cluster(t, 3, [*SHARED, '--aclfile', 'users.acl'], binary=released_server(LAST), prepare=acl_file) as cluster:
         first, new = cluster.nodes[1], server_with_new_words(t, cluster.nodes[1].dir)
         replace(first, new)
@@ -155,6 +157,7 @@ def an_edit_with_a_new_word_waits_for_the_last_member(t):
         expect_refusal(first, 'CONFIG SET requirepass pw', "'-@search' of the user 'default'", 2)
         call(first, 'ACL', 'SETUSER', 'probe', 'on', '>pw')     # arrives after all that the start has shared
         wait_login(cluster, 'probe', 'pw')
+        fails(attempt(first, 'CONFIG', 'REWRITE'), 'ERR', 'would overwrite an edit')
         equal([rules(s, user) for s in (first, second) for user in ('app', 'default')],
               ['+@all', '+@all -@search', '+@all', '+@all -@json'])
         equal(values(cluster, 'maxmemory-policy'), [b'allkeys-lru'] * 2)
@@ -162,6 +165,60 @@ def an_edit_with_a_new_word_waits_for_the_last_member(t):
         wait_for(lambda: [rules(second, user) for user in ('app', 'default')], ['+@all -@search'] * 2)
         wait_for(lambda: values(cluster, 'maxmemory-policy'), [b'allkeys-lfu'] * 2)
         equal(admitting(cluster, 'app', 'second'), {1, 2})
+        wait_for(lambda: attempt(first, 'CONFIG', 'REWRITE'), OK)
+
+
+@suite.test
+def acl_save_overwrites_no_edit_that_waits(t):
+    with Cluster(t, 2, [*SHARED, '--aclfile', 'users.acl'], binary=released_server(LAST), prepare=acl_file) as cluster:
+        first = cluster.nodes[1]
+        pathlib.Path(first.dir, 'users.acl').write_text('user app on >next ~* +@all -@search\n')
+        replace(first, server_with_new_words(t, first.dir))
+        cluster.settle()
+        fails(attempt(first, 'ACL', 'SAVE'), 'ERR', 'would overwrite an edit')
+        replace(cluster.nodes[2], first.binary)
+        wait_login(cluster, 'app', 'next')
+
+
+@suite.test
+def an_old_member_that_returns_is_linked_only_without_new_words(t):
+    text = 'user app on >pw ~* +@all\n'
+    with Cluster(t, 3, SHARED, binary=released_server(LAST), prepare=config_file(text)) as cluster:
+        first, second, third = cluster.nodes.values()
+        new = server_with_new_words(t, first.dir)
+        end(third)      # without persistence, it leaves the cluster
+        for s in first, second:
+            replace(s, new)
+            cluster.settle([1, 2])
+        wait_for(lambda: attempt(first, 'ACL', 'SETUSER', 'app', '-@search'), OK)
+        wait_for(lambda: rules(second, 'app'), '+@all -@search')
+        begin(third, released_server(LAST))
+        wait_until(lambda: b'another replication protocol' in third.log(), 60, 'the old member is refused')
+        call(first, 'ACL', 'SETUSER', 'app', '>next')
+        equal(rules(third, 'app'), '+@all')
+        call(first, 'ACL', 'SETUSER', 'app', '+@all')
+        wait_login(cluster, 'app', 'next')
+
+
+@suite.test
+def a_new_word_from_a_cut_off_node_never_reaches_a_downgraded_member(t):
+    with Cluster(t, 3, [*SHARED, '--appendonly', 'yes'], prepare=config_file('user app on >pw ~* +@all\n')) as cluster:
+        first, second, third = cluster.nodes.values()
+        new = server_with_new_words(t, first.dir)
+        at_once(lambda s: replace(s, new), [first, second])
+        cluster.settle()
+        cluster.network.isolate(1)
+        cluster.network.close_cut_links()
+        replace(third, released_server(LAST))
+        wait_for(lambda: cluster.peer(2, 3)['link'], 'up')
+        call(first, 'ACL', 'SETUSER', 'app', '-@search')
+        cluster.network.heal()
+        wait_for(lambda: rules(second, 'app'), '+@all -@search')
+        wait_for(lambda: cluster.peer(2, 3)['link'], lambda link: link != 'up')
+        equal(rules(third, 'app'), '+@all')
+        call(second, 'ACL', 'SETUSER', 'app', 'off')
+        replace(third, new)
+        wait_for(lambda: [rules(third, 'app'), admitting(cluster, 'app', 'pw')], ['+@all -@search', set()])
 
 
 @suite.test
@@ -259,7 +316,7 @@ def info_follows_the_files_of_a_single_node(t):
     config_file()(1, s)
     s.start()
     for change, obstacle, undo in (
-            ('ACL SETUSER app -@search', "the configured user 'app' has the rule '-@search'", 'ACL DELUSER app'),
+            ('ACL SETUSER app -@search', "the configuration has 'user app -@search'", 'ACL DELUSER app'),
             ('CONFIG SET maxmemory-policy allkeys-lfu', "the configuration has 'maxmemory-policy allkeys-lfu'",
              'CONFIG SET maxmemory-policy noeviction')):
         call(s, *change.split())
@@ -281,10 +338,34 @@ def info_follows_the_files_of_a_single_node(t):
     call(s, 'ACL', 'SETUSER', 'app', '+@search')
     expect_obstacle(s, 'none')
     call(s, 'ACL', 'SAVE')
-    expect_obstacle(s, "the configured user 'app' has the rule '+@search'")
+    expect_obstacle(s, "the ACL file has 'user app +@search'")
     pathlib.Path(s.dir, 'users.acl').write_text('')
     call(s, 'ACL', 'LOAD')
     expect_obstacle(s, 'none')
+
+
+@suite.test
+def info_counts_overridden_words_and_no_others(t):
+    lfu, lru = 'maxmemory-policy allkeys-lfu', 'maxmemory-policy allkeys-lru'
+    rewrite = ['CONFIG SET ' + lru, 'CONFIG REWRITE']
+    for main, other, args, commands, obstacle in (
+            (lfu.upper(), '', ['--maxmemory-policy', 'allkeys-lru'], [], "the configuration has '%s'" % lfu),
+            ('include other', lfu, [], rewrite, "the configuration has '%s'" % lfu),
+            ('', '', ['--maxmemory-policy', 'allkeys-lfu'], rewrite, "the configuration has '%s'" % lfu),
+            (lfu + '\n' + lru, '', [], rewrite, 'none'),
+            ('user app ">a b" -@SEARCH +@all', '', [], [], "the configuration has 'user app -@SEARCH'"),
+            ('user app ">a b" -@search +@all', '', [], rewrite, 'none'),
+            ('aclfile other', 'user app (+@search -@all)', [], [], "the ACL file has 'user app +@search'"),
+            ('', '', [], ['CONFIG SET slowlog-max-len 128', 'CONFIG REWRITE'], 'none')):
+        s = t.start(args, start=False)
+        s.binary = server_with_new_words(t, s.dir)
+        config_file(main + '\n')(1, s)
+        pathlib.Path(s.dir, 'other').write_text(other + '\n')
+        s.start()
+        for command in commands:
+            call(s, *command.split())
+        expect_obstacle(s, obstacle)
+        s.stop()
 
 
 if __name__ == '__main__':
