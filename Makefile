@@ -11,6 +11,8 @@ PY   := /usr/bin/python3
 SEED    ?= 1
 MINUTES ?= 10
 JOBS    ?= $(shell nproc 2>/dev/null || echo 1)
+# A unit program that finds SEED in its environment replays that seed alone.
+unexport SEED
 
 .DEFAULT_GOAL := all
 .DELETE_ON_ERROR:

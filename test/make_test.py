@@ -121,6 +121,10 @@ class Make(unittest.TestCase):
         self.assertIn('answer 42', self.make('run'))
         self.assertRegex(self.read('cached'), r'(?m)^gcc .* -c -o build/release/src/base/answer.o')
 
+    def test_a_seed_does_not_reach_the_environment_of_unit_programs(self):
+        self.write('test/run.py', 'import os\nprint("seed:", os.environ.get("SEED"))\n')
+        self.assertIn('seed: None', self.make('test', 'SEED=7'))
+
     def test_tests_use_all_cpus(self):
         self.assertIn('test/run.py --cpus 3', self.make('-n', 'test'))
         self.assertIn('test/run.py --cpus 5', self.make('-n', 'test', 'JOBS=5'))
