@@ -206,8 +206,9 @@ def the_secret_of_the_last_release_outlasts_an_upgrade_and_a_rendering(t):
 
 @suite.test
 def an_upgrade_keeps_the_cluster_name_or_its_absence(t):
-    with tempfile.TemporaryDirectory() as directory:
-        for label, chart, name in ('unnamed', unpack_released_chart(directory), None), ('named', CHART, 'weft'):
+    with tempfile.TemporaryDirectory() as older, tempfile.TemporaryDirectory() as last:
+        for label, chart, name in (('unnamed', unpack_released_chart(older, '0.4.0'), None),
+                                   ('named', unpack_released_chart(last), 'weft')):
             space = Namespace(label)
             space.helm('install', 'weft', chart)
             space.helm('upgrade', 'weft', CHART)

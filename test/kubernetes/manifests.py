@@ -46,9 +46,9 @@ def render(overlay, *components, **variables):
                        'components': ['../deploy/kubernetes/components/' + name for name in components]})
 
 
-def unpack_released_chart(into):
-    """The chart of the last release. Returns its path."""
-    files = subprocess.check_output(['git', '-c', 'safe.directory=' + ROOT, 'archive', COMMITS[LAST], 'deploy/helm'],
+def unpack_released_chart(into, release=LAST):
+    """Returns its path."""
+    files = subprocess.check_output(['git', '-c', 'safe.directory=' + ROOT, 'archive', COMMITS[release], 'deploy/helm'],
                                     cwd=ROOT)
     subprocess.run(['tar', '-x', '-C', into], input=files, check=True)
     return os.path.join(into, 'deploy', 'helm', 'weft')

@@ -21,6 +21,7 @@ from machine import Machine, fetch_programs  # noqa: E402
 from manifests import CHART, container_of, render, unpack_released_chart  # noqa: E402
 from placement import local_keys  # noqa: E402
 from release import Namespace, Release  # noqa: E402
+from releases import LAST, released_server  # noqa: E402
 
 # Pods 4 and 5 differ, so some partitions have no other holder. Only a drain saves those when both are removed.
 ZONES = {1: 'zone-a', 2: 'zone-b', 3: 'zone-c', 4: 'zone-a', 5: 'zone-b'}
@@ -215,17 +216,19 @@ def bullmq_loses_no_job_in_the_life_of_a_release(t):
 @suite.test
 def the_last_release_is_upgraded_and_removed_pods_no_longer_vote(t):
     load_image(t.options.server)
+    machine().load_image(images.weft('weft:' + LAST, released_server(LAST)))
     with Namespace(machine(), 'voters') as space:
         weft = Release(space, 'weft', range(1, 6), unpack_released_chart(space.directory), mode='active-active',
-                       image={'tag': container_of(render('one-node'))['image'].partition(':')[2]},
                        config={'cluster-home-keys': 'lock:*'})
         weft.wait_for_pods(3)
         weft.wait_for_voters()
         keys, first_secrets = ('lock:a', 'other'), weft.secrets()
         for key in keys:
             weft.call(1, 'SET', key, 1)
+        equal({weft.info(n, 'everything')['weft_version'] for n in weft.pods}, {LAST})
         with weft.rollout():
             weft.upgrade()
+        true(all(weft.info(n, 'everything')['weft_version'] != LAST for n in weft.pods), 'all pods are upgraded')
         equal((weft.secrets(), weft.setting(1, 'save')), (first_secrets, '3600 1'))
         for count in 5, 3:
             weft.upgrade(replicas=count)
