@@ -33,7 +33,11 @@ static void count_flushed(struct command_context *ctx, uint8_t db)
 /* Empties the databases in [first, end). */
 static void flush(struct command_context *ctx, struct slice name, unsigned first, unsigned end)
 {
-    for (unsigned db = first; db < end; db++) count_flushed(ctx, (uint8_t)db);
+    bool is_empty = true;
+    for (unsigned db = first; db < end; db++) {
+        count_flushed(ctx, (uint8_t)db);
+        is_empty = is_empty && !command_count_keys(ctx, (uint8_t)db);
+    }
     /* Without memory for the tombstones the indexes stay, and are empty. */
     if (first == 0 && ctx->shard) libraries_delete_definitions(ctx->shard);
     followers_begin_all(ctx->shard);
@@ -41,7 +45,10 @@ static void flush(struct command_context *ctx, struct slice name, unsigned first
     KEYSPACE_EACH(partition, ctx->partitions)
         for (unsigned db = first; db < end && command_changes(ctx, partition); db++)
             mutate_flush(keyspace_open(ctx->partitions, partition), (uint8_t)db);
-    tracking_end_flush(ctx->shard);
+    if (is_empty)
+        tracking_end_empty_flush(ctx->shard);
+    else
+        tracking_end_flush(ctx->shard);
     /* Without ASYNC Redis 8 blocks its master's client, and copies all anew if the link breaks then. */
     followers_repeat(ctx, (const struct slice[]){name, SLICE("ASYNC")}, 2);
 }

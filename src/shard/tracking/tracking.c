@@ -11,11 +11,11 @@
 /* ---- invalidations ---- */
 
 /* Another node has flushed. If that is the home of all keys, BCAST clients hear of it when this node
- * follows. */
-static void take_remote_flush(struct shard *shard)
+ * follows, unless the flush has left nothing to follow. */
+static void take_remote_flush(struct shard *shard, bool was_empty)
 {
     const bool follows = home_has_everything(shard->ctx.home_keys) && !(shard->modes & SHARD_IS_HOME);
-    queue_post_to_everyone(shard, follows ? TRACKING_BCAST : 0);
+    queue_post_to_everyone(shard, follows && !was_empty ? TRACKING_BCAST : 0);
 }
 
 void tracking_invalidate(struct shard *shard, uint64_t reader, const struct slice *key)
@@ -23,8 +23,8 @@ void tracking_invalidate(struct shard *shard, uint64_t reader, const struct slic
     const unsigned node = (unsigned)(reader >> TRACKING_NODE_SHIFT);
     if (node)
         HOOKS_CALL_ALL(shard->node, invalidate_remote, shard, node, reader & TRACKING_ID_MAX, key);
-    else if (reader == TRACKING_EVERYONE)
-        take_remote_flush(shard);
+    else if (reader == TRACKING_EVERYONE || reader == TRACKING_EVERYONE_AT_ONCE)
+        take_remote_flush(shard, reader == TRACKING_EVERYONE_AT_ONCE);
     else
         queue_post(shard, reader, key ? INVALIDATE_KEY : INVALIDATE_ALL, key ? *key : SLICE(""));
 }
@@ -45,7 +45,7 @@ void tracking_begin_flush(struct shard *shard)
     if (shard) shard->tracking.is_flushing = true;
 }
 
-void tracking_end_flush(struct shard *shard)
+static void end_flush(struct shard *shard, bool was_empty)
 {
     if (!shard) return;
     shard->tracking.is_flushing = false;
@@ -57,8 +57,19 @@ void tracking_end_flush(struct shard *shard)
     if (MUTANT(tracking_flush_stays_local)) return;
     const uint64_t others = ~(UINT64_C(1) | UINT64_C(1) << shard->config.cluster_node_id);
     const uint64_t nodes = is_one ? others : atomic_load(&shard->node->tracking->remote_nodes);
+    const uint64_t everyone = is_one && was_empty ? TRACKING_EVERYONE_AT_ONCE : TRACKING_EVERYONE;
     for (uint64_t left = nodes; left; left &= left - 1)
-        tracking_invalidate(shard, tracking_reader((unsigned)__builtin_ctzll(left), TRACKING_EVERYONE), NULL);
+        tracking_invalidate(shard, tracking_reader((unsigned)__builtin_ctzll(left), everyone), NULL);
+}
+
+void tracking_end_flush(struct shard *shard)
+{
+    end_flush(shard, false);
+}
+
+void tracking_end_empty_flush(struct shard *shard)
+{
+    end_flush(shard, true);
 }
 
 /* ---- changes ---- */

@@ -29,6 +29,8 @@
 #define TRACKING_NODE_SHIFT 56
 #define TRACKING_ID_MAX     ((UINT64_C(1) << TRACKING_NODE_SHIFT) - 1)
 #define TRACKING_EVERYONE   0 /* as a client ID: all tracking clients of a node */
+/* The same, for a flush that found no keys. Nodes of link protocol 12 ignore it, as an unknown client. */
+#define TRACKING_EVERYONE_AT_ONCE (TRACKING_ID_MAX - 1)
 
 static inline uint64_t tracking_reader(unsigned node, uint64_t client_id)
 {
@@ -52,6 +54,7 @@ void tracking_invalidate_partition(struct shard *shard, unsigned partition);
  * invalidation instead of those for single keys. `shard` may be NULL. */
 void tracking_begin_flush(struct shard *shard);
 void tracking_end_flush(struct shard *shard);
+void tracking_end_empty_flush(struct shard *shard); /* instead, if there were no keys */
 
 void tracking_turn_off(struct shard *shard, struct session *session);
 /* Has this client of the shard a BCAST prefix that a home key may have? */
