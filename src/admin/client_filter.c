@@ -176,14 +176,15 @@ bool client_filter_parse(struct command_context *ctx, struct client_filter *filt
     struct parser p = {
         .ctx = ctx, .filter = filter, .kills = ctx->command->handler == cmd_client_kill, .at = 2};
     *filter = (struct client_filter){.self = ctx->session, .skips_self = p.kills && ctx->argc > 3};
-    wanted->ids = storage;
-    unwanted->ids = wanted->ids + ctx->argc;
+    int64_t *ids = storage;
+    wanted->ids = ids;
+    unwanted->ids = ids + ctx->argc;
     p.free_text = (char *)(unwanted->ids + ctx->argc);
     if (p.kills && ctx->argc == 3) return parse_value(&p, CLIENT_BY_ADDRESS, false); /* the old form */
     while (p.at < ctx->argc)
         if (!parse_one(&p)) return false;
-    qsort(wanted->ids, wanted->id_count, sizeof(int64_t), compare_ids);
-    qsort(unwanted->ids, unwanted->id_count, sizeof(int64_t), compare_ids);
+    qsort(ids, wanted->id_count, sizeof(int64_t), compare_ids);
+    qsort(ids + ctx->argc, unwanted->id_count, sizeof(int64_t), compare_ids);
     return true;
 }
 
