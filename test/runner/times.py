@@ -15,11 +15,11 @@ Time = collections.namedtuple('Time', 'seconds cpu_s')
 
 # Seconds of CPU time for an average submission. An area is a directory of test/ or test/blackbox/.
 BUDGETS = {
-    'admin': 30, 'apps': 90, 'archive': 100, 'client_suites': 70, 'clients': 190, 'cluster': 460, 'commands': 100,
-    'config': 40, 'console': 60, 'differential': 50, 'docs': 60, 'home': 210, 'kubernetes': 40, 'load': 60,
-    'maelstrom': 20, 'memory': 740, 'migration': 90, 'models': 20, 'persistence': 60, 'placement': 130, 'released': 90,
-    'scripting': 40, 'search': 50, 'shards': 40, 'sim': 370, 'spin': 30, 'tcl': 110, 'telemetry': 70, 'tools': 50,
-    'unit': 850, 'upgrade': 160,
+    'admin': 50, 'apps': 80, 'archive': 110, 'client_suites': 50, 'clients': 190, 'cluster': 500, 'commands': 100,
+    'config': 50, 'console': 50, 'differential': 50, 'docs': 50, 'home': 220, 'kubernetes': 40, 'load': 60,
+    'maelstrom': 20, 'memory': 710, 'migration': 80, 'models': 20, 'persistence': 70, 'placement': 120, 'released': 100,
+    'scripting': 30, 'search': 50, 'shards': 40, 'sim': 450, 'spin': 30, 'tcl': 110, 'telemetry': 80, 'tools': 40,
+    'unit': 670, 'upgrade': 140,
 }
 
 
