@@ -45,11 +45,12 @@ struct user_tree;
 
 struct acl {
     _Atomic uint32_t references;
-    uint64_t stamp;              /* grows with each change */
-    uint64_t altered;            /* the stamp of the last change that did more than add a user */
-    uint64_t bytes;              /* of memory that its users take */
-    uint64_t text_sum;           /* users_sum_text(), if it has been read from a text; or 0 */
-    char new_word[NEW_WORD_MAX]; /* the first in that text (config/last_release.h), or "" */
+    uint64_t stamp;                  /* grows with each change */
+    uint64_t altered;                /* the stamp of the last change that did more than add a user */
+    uint64_t bytes;                  /* of memory that its users take */
+    uint64_t text_sum;               /* users_sum_text(), if it has been read from a text; or 0 */
+    char new_word[NEW_WORD_MAX];     /* the first in that text (config/last_release.h), or "" */
+    bool declares_default, is_blank; /* that text */
     uint32_t count;
     struct user_tree *users; /* acl/user_tree.h */
 };

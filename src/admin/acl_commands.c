@@ -204,7 +204,6 @@ static void share(struct shard *shard, const struct order *order, const struct a
 {
     const int end = slice_is_word(order->argv[1], "SETUSER") ? 3 : order->argc;
     for (int i = 2; i < end; i++) settings_note_user(shard, before, order->argv[i]);
-    settings_commit(shard);
 }
 
 static void users_change(struct shard *shard, void *argument, struct scatter_part *part)
@@ -218,6 +217,7 @@ static void users_change(struct shard *shard, void *argument, struct scatter_par
     part->numbers[PART_DONE] = order->run(shard, order, part);
     if (part->numbers[PART_DONE]) share(shard, order, before);
     acl_release(before);
+    settings_commit(shard, part);
 }
 
 static void ask(struct command_context *ctx,
@@ -244,8 +244,7 @@ static bool is_done(struct command_context *ctx, const struct scatter_part *part
 {
     const struct reply *error = &parts[0].bytes;
     users_settle(ctx->shard, ctx->session);
-    settings_hold_reply(ctx->shard, ctx->session);
-    if (parts[0].numbers[PART_DONE]) return true;
+    if (parts[0].numbers[PART_DONE]) return settings_check_stored(ctx, parts);
     if (error->failed || !reply_len(error))
         command_out_of_memory(ctx);
     else
@@ -403,7 +402,7 @@ static bool load_text(struct shard *shard, struct slice text, struct buffer *why
     struct acl *as_at_start = NULL;
     struct config files;
     settings_copy_configured(shard, &files);
-    struct acl *loaded = users_read_file(shard, text, settings_has_user(shard, SLICE("default")),
+    struct acl *loaded = users_read_file(shard, text, settings_are_shared(shard),
                                          settings_are_shared(shard) ? &files : NULL, &as_at_start, why);
     config_free(&files);
     if (!loaded) return false;
@@ -416,8 +415,11 @@ static bool load_text(struct shard *shard, struct slice text, struct buffer *why
         acl_release(as_at_start);
         return false;
     }
-    settings_load_users(shard, loaded, as_at_start);
-    return true;
+    if (settings_load_users(shard, loaded, as_at_start)) return true;
+    BUFFER_APPEND_LITERAL(why,
+                          "ACL LOAD has changed nothing: the cluster has had this version of the ACL file, "
+                          "and its users have changed since. To load it anyway, change a comment in it");
+    return false;
 }
 
 static void finish_load(struct shard *shard, struct disk_job *job, struct scatter_part *part)
@@ -427,7 +429,7 @@ static void finish_load(struct shard *shard, struct disk_job *job, struct scatte
     tell(part, &use->why);
     free(use->text);
     config_free(&use->config);
-    if (part->numbers[PART_DONE]) settings_commit(shard);
+    if (part->numbers[PART_DONE]) settings_commit(shard, part);
 }
 
 void cmd_acl_load(struct command_context *ctx)
@@ -481,7 +483,7 @@ static void finish_save(struct shard *shard, struct disk_job *job, struct scatte
     if (!job->result) obstacles_note_saved_users(shard, use->users);
     acl_release(use->users);
     config_free(&use->config);
-    if (!job->result) settings_commit(shard);
+    if (!job->result) settings_commit(shard, part);
 }
 
 void cmd_acl_save(struct command_context *ctx)

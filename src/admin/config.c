@@ -110,7 +110,6 @@ static void follow(struct shard *shard, void *argument, struct scatter_part *par
             peers_set_factor(shard, config->cluster_replication_factor);
         if (config_update_sets(&change->update, &old, SLICE("cluster-home-keys")))
             home_settings_request(shard, config_text_slice(&config->cluster_home_keys));
-        if (change->is_from_client) settings_commit(shard);
         if (shard_node(shard)->host.configured)
             shard_node(shard)->host.configured(shard_node(shard)->host.context, config);
     } else {
@@ -126,6 +125,8 @@ static void follow(struct shard *shard, void *argument, struct scatter_part *par
     shard_configure(shard);
     if (change->stores_marker && shard_index(shard) == 0)
         promotion_store_marker(shard, part, &change->marker);
+    else if (change->is_from_client && shard_index(shard) == 0)
+        settings_commit(shard, part);
 }
 
 /* ---- CONFIG SET on the session's shard ---- */
@@ -329,7 +330,6 @@ void cmd_config_set(struct command_context *ctx)
     }
     if (parts[0].numbers[PART_SNAPSHOT])
         persist_await_snapshot(ctx->session, (uint32_t)parts[0].numbers[PART_SNAPSHOT], true);
-    settings_hold_reply(shard, ctx->session);
     users_refresh(shard);         /* requirepass */
     client_eviction_go_on(shard); /* all have weighed theirs by now */
     if (parts[0].numbers[PART_TLS_FAILED])
@@ -339,6 +339,7 @@ void cmd_config_set(struct command_context *ctx)
     else if (parts[0].numbers[PART_RESHARD_FAILED])
         config_set_error(error, "shards", "not enough memory or threads for that many shards");
     else {
+        if (!settings_check_stored(ctx, parts)) return;
         /* A transaction holds partitions, which a reshard waits for: there it begins after EXEC. */
         if (parts[0].numbers[PART_RESHARDS] && !ctx->in_multi)
             ctx->session->flags |= SESSION_RESHARDS; /* answered by dispatch when it is done */

@@ -22,6 +22,10 @@ static const struct {
     const char *obstacle;
 } formats[] = {
     {"protocol.h:PROTOCOL_NEWEST_RULE", requires_new_protocol, "the cluster requires a newer link protocol"},
+    /* The last release ignores these. */
+    {"internal.h:SETTINGS_BIRTHS internal.h:SETTINGS_KEPT_NAME internal.h:SETTINGS_FORGOTTEN "
+     "internal.h:READING_IS_KEPT internal.h:READING_OVERRIDES_LINE",
+     nullptr, nullptr},
 };
 
 void info_downgrade(const struct snapshot *s, struct buffer *out)
@@ -29,7 +33,7 @@ void info_downgrade(const struct snapshot *s, struct buffer *out)
     char word_obstacle[NODE_OBSTACLE_MAX];
     const char *obstacle = nullptr;
     for (size_t i = 0; i < ARRAY_LEN(formats) && !obstacle; i++)
-        if (formats[i].is_stored(s->node)) obstacle = formats[i].obstacle;
+        if (formats[i].is_stored && formats[i].is_stored(s->node)) obstacle = formats[i].obstacle;
     if (!obstacle && obstacles_find(s->node, word_obstacle)) obstacle = word_obstacle;
     info_text(out, "downgrade_version", last_release_version);
     info_text(out, "downgrade_possible", obstacle ? "no" : "yes");

@@ -155,7 +155,7 @@ static void finish(struct shard *shard, struct disk_job *job, struct scatter_par
     note_written(shard, OWNER_OF(job, struct rewrite, job));
     if (job->result) snprintf(line, sizeof line, "CONFIG REWRITE failed: %s", strerror(-job->result));
     if (host->log) host->log(host->context, CONFIG_LOG_NOTICE, line);
-    settings_commit(shard);
+    settings_commit(shard, part);
 }
 
 static void begin(struct shard *shard, void *argument, struct scatter_part *part)
@@ -179,14 +179,14 @@ static void ask(struct command_context *ctx)
 void cmd_config_rewrite(struct command_context *ctx)
 {
     uint16_t count;
-    const struct rewrite *own = scatter_parts(ctx, &count) ? scatter_question(ctx) : NULL;
-    if (own) settings_hold_reply(ctx->shard, ctx->session);
+    const struct scatter_part *parts = scatter_parts(ctx, &count);
+    const struct rewrite *own = parts ? scatter_question(ctx) : NULL;
     if (!ctx->config->file.len)
         reply_error(ctx->reply, "ERR The server is running without a config file");
     else if (!own)
         ask(ctx);
     else if (own->job.result)
         reply_errorf(ctx->reply, "ERR Rewriting config file: %s", strerror(-own->job.result));
-    else
+    else if (settings_check_stored(ctx, parts))
         reply_ok(ctx->reply);
 }

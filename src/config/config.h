@@ -352,6 +352,12 @@ const char *config_database_error(const struct config *config, int64_t number);
 bool config_is_host(struct slice word); /* can this be an address or a host's name? */
 
 enum config_author config_author_of(const struct config *config, const char *name);
+/* Does a file, option or variable name the directive? */
+static inline bool config_is_given(const struct config *config, const char *name)
+{
+    return config_author_of(config, name) != CONFIG_BY_DEFAULT;
+}
+bool config_depends_on_topology(const char *name); /* its default does */
 
 /* Sets a directive to what its value comes to on this machine: 0 shards to the count of CPUs, a relative path
  * to an absolute one. CONFIG GET shows that; CONFIG REWRITE writes what was asked for, until CONFIG SET asks

@@ -36,6 +36,13 @@ static const char *default_of(const struct config *config, const struct config_r
     return row->initial;
 }
 
+bool config_depends_on_topology(const char *name)
+{
+    for (size_t i = 0; i < ARRAY_LEN(defaults); i++)
+        if (strcmp(defaults[i].directive, name) == 0) return true;
+    return false;
+}
+
 bool config_row_is_implied(const struct config *config, const struct config_row *row)
 {
     return config_row_has_value(config, row, config_slice(default_of(config, row)));

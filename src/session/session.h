@@ -219,7 +219,6 @@ struct session {
     bool spares_home;          /* its FLUSHALL is a part of one that reaches the home by another way */
     uint32_t awaited_snapshot; /* its output waits for this one (persist/shard/persist.h); 0: none */
     bool needs_snapshot;       /* ... and is never sent if that fails */
-    uint32_t awaited_settings; /* likewise, for a commit of cluster/settings/settings.h */
     uint64_t logged; /* the WAL's epoch of its last change; UINT64_MAX: another client has made it */
     uint64_t told;   /* the epoch of its last change, for other nodes (peers.h) */
     bool out_has_report, sends_report; /* a long `out`, `sending` has a reply that the telemetry actor made */

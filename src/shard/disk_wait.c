@@ -59,3 +59,8 @@ void disk_wait_for_job(struct shard *shard, struct scatter_part *part, struct di
     scatter_of(part)->job = job;
     advance_job(shard, NULL, part);
 }
+
+bool disk_wait_has_job(const struct shard *shard)
+{
+    return shard->disk_job != nullptr;
+}

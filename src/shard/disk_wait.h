@@ -32,5 +32,6 @@ struct disk_job {
 
 /* Like disk_wait(). */
 void disk_wait_for_job(struct shard *shard, struct scatter_part *part, struct disk_job *job);
+bool disk_wait_has_job(const struct shard *shard); /* between its `prepare` and its `finish` */
 
 #endif

@@ -40,9 +40,12 @@ def stored_settings(directory):
     while stream.tell() < len(body):
         name = read_string()
         entries[name] = read_string()
-        stream.read(16)     # digests of the node's own configuration
+        stream.read(16)     # two digests
     # What a peer has read from its configuration is stored only together with the next change.
-    return {name: entry for name, entry in entries.items() if not name.startswith(b'b')}
+    # Each node forgets deleted users by itself (forgetting.c): their entries end with the value "b".
+    deleted = {name[1:] for name, entry in entries.items() if name[:1] == b'u' and entry.endswith(b'\0\1b')}
+    return {name: entry for name, entry in entries.items()
+            if name[:1] not in b'bh' and not (name[:1] in b'uU' and name[1:] in deleted)}
 
 
 class Member:

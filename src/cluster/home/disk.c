@@ -93,7 +93,7 @@ static void write_file(struct cluster_thread *t, const struct home_claim *claim,
     buffer_append(out, &sum, sizeof sum);
 }
 
-/* False: it is damaged, or of another format. Patterns that were edited since replace the stored ones. */
+/* False: it is damaged, or of another format. Edited patterns replace the stored ones, unless empty. */
 static bool read_file(struct cluster_thread *t, struct slice file, struct home_claim *claim)
 {
     uint32_t sum;
@@ -113,7 +113,8 @@ static bool read_file(struct cluster_thread *t, struct slice file, struct home_c
     const struct slice entries = read_string(&reader);
     if (reader.failed || !has_settings) return false;
     atomic_store(&t->shared->home.view.is_edited, is_edited);
-    if (!is_edited) home_view_take_stored(&t->shared->home, &settings);
+    if (!is_edited || !t->shared->home.view.configured.len)
+        home_view_take_stored(&t->shared->home, &settings);
     buffer_append(&t->home->disk.entries, entries.ptr, entries.len);
     return true;
 }

@@ -62,7 +62,10 @@ static struct acl_user *make_user(const struct settings *settings, const struct 
         return NULL;
     }
     bool keeps_clients = known && (slice_equal(name, SLICE("default")) || !is_reborn(settings, name));
-    if (keeps_clients && !settings->has_heard) keeps_clients = !loses_a_login(known, user);
+    /* Until now, the node has admitted clients by what it knew of the user, which was outdated or nothing. */
+    const bool corrects =
+        !atomic_load(&settings->is_ready) || !settings_find(settings, settings_user(name)).life;
+    if (keeps_clients && corrects) keeps_clients = !loses_a_login(known, user);
     if (keeps_clients) user->born = known->born;
     if (is_understood) return user;
     char shown[80] = "";
@@ -76,7 +79,7 @@ static struct acl_user *make_user(const struct settings *settings, const struct 
     return user;
 }
 
-/* These two take the reference to `acl`. NULL: no memory. */
+/* These take the reference to `acl`. NULL: no memory. */
 static struct acl *replace_user(const struct settings *settings, struct acl *acl, struct slice name,
                                 struct setting setting)
 {
@@ -102,13 +105,27 @@ static struct acl *apply_user(const struct settings *settings, struct acl *acl, 
     return next;
 }
 
+/* The users whose lines are missing, unless they have entries. */
+static struct acl *apply_kept_users(const struct settings *settings, struct acl *acl)
+{
+    for (size_t i = 0; acl && i < settings->readings.live.count; i++) {
+        const struct settings_item item = settings_item_of(settings->readings.live.entries[i]);
+        struct reading reading;
+        struct setting user;
+        if (item.kind == SETTINGS_USER && reading_find(settings, item, &reading) &&
+            reading.flags & READING_IS_KEPT && !settings_find(settings, item).life &&
+            setting_read(reading.now, &user))
+            acl = replace_user(settings, acl, item.name, user);
+    }
+    return acl;
+}
+
 /* An ACL LOAD gives all users of its file an entry, so it has removed those that only this node has
  * configured. False: no memory. */
-static bool follow_load(struct shard *shard, struct settings *settings)
+static bool follow_load(struct shard *shard, struct settings *settings, const struct acl *acl)
 {
     const struct script_source *load =
         settings_table_find(&settings->entries, settings_nameless(SETTINGS_ACL_LOAD));
-    const struct acl *acl = shard_node(shard)->acl;
     uint64_t midway = 0;
     if (LIKELY(!load || load->id == settings->load_id) || !settings->has_decided_users) return true;
     settings_heard_peers(shard, settings, &midway);
@@ -117,7 +134,7 @@ static bool follow_load(struct shard *shard, struct settings *settings)
     for (uint32_t i = 0; i < acl->count && loaded_ms > settings->last_users_ms; i++) {
         const struct acl_user *user = acl_at(acl, i);
         if (user != acl_default(acl) && !settings_has_user(shard, user->name) &&
-            !settings_put_user(settings, user->name, user, NULL, (int64_t)loaded_ms))
+            !settings_put_user(shard, user->name, user, NULL, (int64_t)loaded_ms))
             return false;
     }
     settings->load_id = load->id;
@@ -126,11 +143,17 @@ static bool follow_load(struct shard *shard, struct settings *settings)
 
 bool settings_apply_users(struct shard *shard, struct settings *settings)
 {
-    if (LIKELY(settings->users_id == settings->entries.last_id && !settings->has_new_peer) ||
+    if (LIKELY(settings->users_id == settings->entries.last_id && !settings->has_new_peer &&
+               !settings->has_kept_users) ||
         !settings->is_shared)
         return true;
-    if (!follow_load(shard, settings)) return false;
+    if (!readings_inherit_default(settings, settings_known_peers(shard))) return false;
     struct acl *acl = acl_retain(shard_node(shard)->acl);
+    if (settings->has_kept_users) acl = apply_kept_users(settings, acl);
+    if (!acl || !follow_load(shard, settings, acl)) {
+        acl_release(acl);
+        return false;
+    }
     for (const struct script_source *entry = script_sources_after(&settings->entries, settings->users_id);
          entry && acl; entry = entry->newer)
         if (settings_item_of(entry).kind == SETTINGS_USER)
@@ -141,6 +164,7 @@ bool settings_apply_users(struct shard *shard, struct settings *settings)
     else
         users_publish(shard, acl);
     settings->users_id = settings->entries.last_id;
+    settings->has_kept_users = false;
     buffer_free(&settings->reborn);
     return true;
 }

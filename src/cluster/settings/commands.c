@@ -1,17 +1,22 @@
 /* What clients' commands do to the entries. See settings.h. */
 #include "cluster/settings/internal.h"
 
+#include <errno.h>
+
 #include "base/mutant.h"
+#include "persist/shard/persist.h"
+#include "shard/disk_wait.h"
+
+enum { PART_COMMIT = 6, PART_STORE_ERROR }; /* numbers of shard 0's part */
 
 static int64_t now_ms_of(const struct shard *shard)
 {
     return shard_now_us(shard) / 1000;
 }
 
-static void warn_of_memory(const struct settings *settings)
+static void note_change(struct settings *settings, bool has_memory)
 {
-    settings_say(settings, CONFIG_LOG_WARNING,
-                 "Out of memory: a change of users or settings holds only on this node. Repeat it");
+    if (settings->noted != NOTED_IN_PART) settings->noted = has_memory ? NOTED_CHANGE : NOTED_IN_PART;
 }
 
 bool settings_are_shared(const struct shard *shard)
@@ -33,13 +38,43 @@ void settings_copy_configured(const struct shard *shard, struct config *to)
         config_copy(to, shard_config(shard));
 }
 
-void settings_commit(struct shard *shard)
+/* ---- waiting for the disk ---- */
+
+static void await_write(struct shard *shard, void *argument, struct scatter_part *part)
+{
+    struct settings *settings = settings_of(shard);
+    if (!atomic_load(&shard_node(shard)->stop)) settings_store(shard, settings, SETTINGS_IN_BACKGROUND);
+    if (settings->ended_commits < part->numbers[PART_COMMIT])
+        disk_wait(part, await_write);
+    else if (persist_is_on(shard_config(shard)))
+        part->numbers[PART_STORE_ERROR] = settings->error;
+    if (MUTANT(unstored_change_gets_ok)) part->numbers[PART_STORE_ERROR] = 0;
+}
+
+void settings_commit(struct shard *shard, struct scatter_part *part)
 {
     struct settings *settings = settings_of(shard);
     CHECK(shard_index(shard) == 0);
-    if (!settings || (!settings->is_shared && !settings_have_news(settings))) return;
+    if (!settings || (settings->noted == NOTED_NOTHING && !atomic_load(&settings->files.has_news))) return;
+    if (settings->noted == NOTED_IN_PART) part->numbers[PART_STORE_ERROR] = -ENOMEM;
+    settings->noted = NOTED_NOTHING;
     settings->may_create_file |= settings->is_shared;
-    if (!MUTANT(change_is_stored_later)) atomic_fetch_add(&settings->commits, 1);
+    if (MUTANT(change_is_stored_later)) return;
+    if (part->numbers[PART_STORE_ERROR]) return;
+    part->numbers[PART_COMMIT] = ++settings->commits;
+    disk_wait_let_others_answer(shard, part);
+    disk_wait(part, await_write);
+}
+
+bool settings_check_stored(struct command_context *ctx, const struct scatter_part *parts)
+{
+    const int error = (int)parts[0].numbers[PART_STORE_ERROR];
+    if (error)
+        reply_errorf(ctx->reply,
+                     "MISCONF The command has taken effect, but a restart may undo it, because this node "
+                     "cannot store its settings: %s. Correct that, and repeat the command",
+                     strerror(-error));
+    return !error;
 }
 
 /* ---- users ---- */
@@ -50,24 +85,32 @@ void settings_note_user(struct shard *shard, const struct acl *before, struct sl
     CHECK(shard_index(shard) == 0);
     if (!settings_are_shared(shard)) return;
     const bool is_current = settings->users_id == settings->entries.last_id;
-    if (!edits_release_user(settings, name) ||
-        !settings_put_user(settings, name, acl_find(before, name), acl_find(shard_node(shard)->acl, name),
-                           now_ms_of(shard)))
-        warn_of_memory(settings);
+    note_change(settings, edits_release_user(settings, name) &&
+                              settings_put_user(shard, name, acl_find(before, name),
+                                                acl_find(shard_node(shard)->acl, name), now_ms_of(shard)));
     if (is_current) settings->users_id = settings->entries.last_id;
 }
 
+/* The order of passwords does not matter. */
 static bool are_alike(const struct acl_user *a, const struct acl_user *b)
 {
     struct buffer texts[2] = {0};
     if (!a || !b) return false;
-    acl_user_describe(a, &texts[0]);
-    acl_user_describe(b, &texts[1]);
+    setting_set_user(&(struct setting){0}, NULL, a, 0, &texts[0]);
+    setting_set_user(&(struct setting){0}, NULL, b, 0, &texts[1]);
     const bool is_equal = !texts[0].failed && !texts[1].failed &&
                           slice_equal(buffer_contents(&texts[0]), buffer_contents(&texts[1]));
     buffer_free(&texts[0]);
     buffer_free(&texts[1]);
     return is_equal;
+}
+
+static bool are_in_force(const struct shard *shard, const struct acl *users)
+{
+    const struct acl *in_force = shard_node(shard)->acl;
+    for (uint32_t i = 0; i < users->count; i++)
+        if (!are_alike(acl_at(users, i), acl_find(in_force, acl_at(users, i)->name))) return false;
+    return users->count == in_force->count;
 }
 
 /* Takes the reference. All users of the file get entries, so that the others can tell which it lacks. */
@@ -88,17 +131,17 @@ static void replace_users(struct shard *shard, struct settings *settings, struct
     acl_release(before);
     const int64_t after_last_ms = (int64_t)settings_find(settings, load).changed_ms + 1;
     const int64_t at_ms = now_ms_of(shard) > after_last_ms ? now_ms_of(shard) : after_last_ms;
-    if (!settings_put_value(settings, load, SLICE(""), (uint64_t)at_ms)) warn_of_memory(settings);
+    note_change(settings, settings_put_value(settings, load, SLICE(""), (uint64_t)at_ms));
 }
 
 /* A file that the cluster has not replaced does what it does on Redis: it also undoes commands. What has
  * changed in it goes by the rule for edits first, since this node may be cut off. */
-void settings_load_users(struct shard *shard, struct acl *loaded, struct acl *as_at_start)
+bool settings_load_users(struct shard *shard, struct acl *loaded, struct acl *as_at_start)
 {
     struct settings *settings = settings_of(shard);
     if (!settings_are_shared(shard)) {
         users_replace(shard, loaded);
-        return;
+        return true;
     }
     const int64_t now_ms = now_ms_of(shard);
     readings_take_written(settings, now_ms);
@@ -115,22 +158,18 @@ void settings_load_users(struct shard *shard, struct acl *loaded, struct acl *as
     const bool is_newest = !newest.life || slice_equal(newest.value, (struct slice){(char *)&loaded->text_sum,
                                                                                     sizeof loaded->text_sum});
     if (!is_replaced && !is_newest) has_memory &= settings_put_acl_file(settings, loaded->text_sum, now_ms);
-    if (is_replaced && !is_newest)
-        settings_say(
-            settings, CONFIG_LOG_WARNING,
-            "ACL LOAD changes nothing, because the cluster has replaced this version of the ACL file. "
-            "To load it all the same, change the file, for example by a comment");
-    if (is_replaced && is_newest)
-        settings_say(
-            settings, CONFIG_LOG_NOTICE,
-            "ACL LOAD changes nothing, because another member has loaded this version of the ACL file");
-    if (is_replaced)
+    /* A variable that is missing must not uncover the `nopass` of the file. */
+    struct reading reading;
+    if (reading_find(settings, settings_user(SLICE("default")), &reading) && reading.flags & READING_IS_KEPT)
+        has_memory &= acl_user_copy_passwords(acl_default(loaded), acl_default(shard_node(shard)->acl));
+    const bool is_done = !is_replaced || are_in_force(shard, loaded);
+    if (is_replaced || !has_memory)
         acl_release(loaded);
     else
         replace_users(shard, settings, loaded);
-    if (!has_memory) warn_of_memory(settings);
-    acl_release(settings->written_users);
-    settings->written_users = as_at_start;
+    if (is_done) note_change(settings, has_memory);
+    acl_release(as_at_start);
+    return is_done;
 }
 
 /* ---- directives ---- */
@@ -172,7 +211,7 @@ void settings_note_config(struct shard *shard, const struct config_update *updat
         if (config_update_sets(update, old, config_slice(name)))
             at_ms = (int64_t)settings_next_ms(settings, settings_directive(name), at_ms);
     for (size_t at = 0; (name = settings_next_directive(settings, &at));)
-        if (config_update_sets(update, old, config_slice(name)) &&
-            !note_directive(shard, old, name, resets, (uint64_t)at_ms))
-            warn_of_memory(settings);
+        if (config_update_sets(update, old, config_slice(name)))
+            note_change(settings, note_directive(shard, old, name, resets, (uint64_t)at_ms));
+    if (config_update_sets(update, old, SLICE("dir"))) note_change(settings, true); /* the file moves */
 }

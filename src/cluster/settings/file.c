@@ -2,9 +2,9 @@
  *
  *     settings   format u8 | { name | entry | started u64 | written u64 }* | CRC32C u32 of all that
  *
- * The two digests are for 0.3.0, which has no readings: of the configured value with which the node was last
- * started, and of what its files have held since. A node that shares its settings stores the file with or
- * without persistence of the keys. */
+ * The two digests are 0 now. 0.3.0 had no readings, so releases up to 0.5.0 wrote those of the configured
+ * value with which the node was last started, and of what its files had held since. A node that shares its
+ * settings stores the file with or without persistence of the keys. */
 #include "cluster/settings/internal.h"
 
 #include <errno.h>
@@ -16,7 +16,7 @@
 #define FORMAT        1
 #define FILE_MAX      (1U << 30)
 #define RETRY_US      1000000
-#define PAUSE_PER_USE 10 /* unless a reply waits, storing takes at most a tenth of the time */
+#define PAUSE_PER_USE 10 /* unless a command waits, storing takes at most a tenth of the time */
 
 struct stored_entry {
     struct settings_item item;
@@ -43,21 +43,13 @@ static uint64_t digest_directive(const struct config *config, struct slice name)
 
 static uint64_t digest_user(const struct acl *users, struct slice name)
 {
-    const struct acl_user *user = users ? acl_find(users, name) : NULL;
+    const struct acl_user *user = acl_find(users, name);
     struct buffer text = {0};
     if (!user) return 0;
     acl_user_describe(user, &text);
     const uint64_t digest = digest_text(buffer_contents(&text));
     buffer_free(&text);
     return digest;
-}
-
-static void write_digests(const struct settings *settings, const struct config *files,
-                          struct settings_item item, struct buffer *out)
-{
-    const uint64_t directive = item.kind == SETTINGS_DIRECTIVE ? digest_directive(files, item.name) : 0;
-    write_word(out, item.kind == SETTINGS_USER ? digest_user(settings->started_users, item.name) : directive);
-    write_word(out, item.kind == SETTINGS_USER ? digest_user(settings->written_users, item.name) : directive);
 }
 
 /* ---- storing ---- */
@@ -71,18 +63,22 @@ void settings_set_path(struct settings *settings, const struct config *config)
     memcpy(settings->path, path, sizeof path);
 }
 
-static void encode_file(struct settings *settings, struct buffer *out)
+static void encode_entry(struct buffer *out, struct slice name, struct slice bytes)
 {
-    struct config files;
-    readings_copy_config(settings, &files);
+    write_string(out, name);
+    write_string(out, bytes);
+    write_word(out, 0);
+    write_word(out, 0);
+}
+
+static void encode_file(const struct settings *settings, struct buffer *out)
+{
+    const char forgotten[] = {SETTINGS_FORGOTTEN, (char)settings->node};
     write_byte(out, FORMAT);
-    for (size_t i = 0; i < settings->entries.live.count; i++) {
-        const struct script_source *entry = settings->entries.live.entries[i];
-        write_string(out, entry->name);
-        write_string(out, entry->code);
-        write_digests(settings, &files, settings_item_of(entry), out);
-    }
-    config_free(&files);
+    for (size_t i = 0; i < settings->entries.live.count; i++)
+        encode_entry(out, settings->entries.live.entries[i]->name, settings->entries.live.entries[i]->code);
+    if (buffer_len(&settings->forgotten))
+        encode_entry(out, (struct slice){forgotten, sizeof forgotten}, buffer_contents(&settings->forgotten));
     const uint32_t sum = crc32c(0, out->begin, buffer_len(out));
     buffer_append(out, &sum, sizeof sum);
 }
@@ -119,19 +115,19 @@ static void end_write(struct shard *shard, struct settings *settings, int error)
 {
     struct settings_write *last = &settings->last;
     const int64_t now_us = io_monotonic_us(shard_io(shard));
-    if (error && !settings->has_failed && settings->is_shared)
+    if (error && !settings->error && settings->is_shared)
         settings_say(settings, CONFIG_LOG_WARNING,
                      "Cannot store the shared users and settings in %.500s: %s. Until it can, this node "
                      "depends on its peers for them after a restart",
                      last->path, strerror(-error));
     if (!error) obstacles_note_entries(shard, last->obstacle);
-    settings->has_failed = error != 0;
-    settings->is_unstored |= settings->has_failed;
+    settings->error = error;
+    settings->is_unstored |= error != 0;
     const int64_t pause_us = PAUSE_PER_USE * (now_us - last->began_us);
     settings->stores_after_us = now_us + (error || pause_us > RETRY_US ? RETRY_US : pause_us);
     buffer_free(&last->file);
     last->is_open = false;
-    atomic_store(&settings->ended_commits, last->commits);
+    settings->ended_commits = last->commits;
 }
 
 static void begin_write(struct shard *shard, struct settings *settings, bool blocks)
@@ -140,7 +136,7 @@ static void begin_write(struct shard *shard, struct settings *settings, bool blo
     next->began_us = io_monotonic_us(shard_io(shard));
     next->write.job.run = write_file;
     next->is_open = true;
-    next->commits = atomic_load(&settings->commits);
+    next->commits = settings->commits;
     memcpy(next->path, settings->path, sizeof next->path);
     encode_file(settings, &next->file);
     if (settings->is_shared) obstacles_inspect_entries(settings, next->obstacle);
@@ -163,7 +159,7 @@ void settings_store(struct shard *shard, struct settings *settings, enum setting
     publish_pending(settings);
     if (last->is_open) return;
     if (!needs_storing(settings)) {
-        atomic_store(&settings->ended_commits, atomic_load(&settings->commits));
+        settings->ended_commits = settings->commits;
         return;
     }
     const bool stops = urgency == SETTINGS_BEFORE_STOP;
@@ -213,11 +209,19 @@ const char *settings_load(struct settings *settings, struct io *io)
     if (!is_known) return is_sound ? "a newer version of weft has written it" : "the file is damaged";
     struct reader reader = read_stored(settings);
     bool has_memory = !settings->stored.failed;
+    struct slice forgotten = {0};
     for (struct stored_entry entry; has_memory && next_stored(&reader, &entry);) {
         struct buffer copy = {0};
-        buffer_append(&copy, entry.bytes.ptr, entry.bytes.len);
-        has_memory = settings_put(settings, entry.item, &copy);
+        if (entry.item.kind != SETTINGS_FORGOTTEN) {
+            buffer_append(&copy, entry.bytes.ptr, entry.bytes.len);
+            has_memory = settings_put(settings, entry.item, &copy);
+        } else if (slice_equal(entry.item.name, (struct slice){&(char){(char)settings->node}, 1})) {
+            forgotten = entry.bytes;
+        }
     }
+    if (has_memory && !reader.failed && forgotten.len)
+        buffer_append(&settings->forgotten, forgotten.ptr, forgotten.len);
+    has_memory &= !settings->forgotten.failed;
     return !has_memory ? strerror(ENOMEM) : reader.failed ? "the file is damaged" : NULL;
 }
 
@@ -225,6 +229,7 @@ const char *settings_load(struct settings *settings, struct io *io)
 
 static bool is_edited(const struct stored_entry *entry, uint64_t digest, bool is_in_file)
 {
+    if (!entry->started && !entry->written) return false;
     return digest != entry->written && (is_in_file || digest != entry->started);
 }
 

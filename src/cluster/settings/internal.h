@@ -28,6 +28,9 @@ enum settings_kind {
     SETTINGS_OF_USER = 'U', /* these three are histories (history.h) */
     SETTINGS_OF_DIRECTIVE = 'C',
     SETTINGS_OF_ACL_FILE = 'F',
+    SETTINGS_BIRTHS = 'n',    /* these three are forgetting.c's. No name. Each creator's newest birth */
+    SETTINGS_KEPT_NAME = 'k', /* this user is never forgotten */
+    SETTINGS_FORGOTTEN = 'h', /* only in the file, and named by the node's ID */
 };
 
 /* A user, a directive or the ACL file. */
@@ -36,13 +39,16 @@ struct settings_item {
     struct slice name;
 };
 
-enum settings_lane { LANE_ENTRIES, LANE_SUMMARY, LANE_STARTING };
+enum settings_lane { LANE_ENTRIES, LANE_SUMMARY, LANE_STARTING, LANE_ROUND };
 
 struct settings_peer {
     uint64_t link, sent_id, sent_summary;
     bool knows_of_start; /* LANE_STARTING has been sent */
     /* The links on which its first entries have come, and all of them. */
     uint64_t begun_link, heard_link;
+    uint64_t listed_link; /* like heard_link, but the peer may still have answers to this node's entries */
+    /* Its last LANE_ROUND: the link, its own round, and the one of this node that it has confirmed. */
+    uint64_t round_link, round_id, confirmed_id;
     uint64_t failed_link;  /* on which one could not be joined */
     struct buffer summary; /* its latest */
     int64_t differs_us;    /* since when that differs from this node's; 0: it does not */
@@ -76,9 +82,12 @@ struct settings {
     struct settings_peer peers[ORIGIN_NODES];
     uint32_t served_links; /* transit_sources.new_links */
     bool has_unsent;
+    /* commands.c */
+    enum { NOTED_NOTHING, NOTED_CHANGE, NOTED_IN_PART } noted; /* by the command that is running */
     /* start.c */
-    bool has_heard;        /* from its peers, or it has given up */
-    _Atomic bool is_ready; /* and what it has heard is in force */
+    bool has_heard;          /* from its peers, or it has given up */
+    _Atomic bool is_ready;   /* and what it has heard is in force */
+    _Atomic bool is_overdue; /* it waits for the user `default` beyond cluster-start-wait-ms */
     bool has_heard_running_peer, has_decided_users;
     int64_t started_ms;   /* wall clock */
     uint64_t recalled_ms; /* the current time during recall_from_peers(); else 0 */
@@ -86,8 +95,9 @@ struct settings {
     /* readings.c */
     struct script_sources readings;
     struct settings_files files;
-    struct acl *started_users, *written_users; /* references */
+    struct acl *started_users; /* a reference */
     bool knows_last_start, has_new_readings;
+    bool has_kept_users; /* with READING_IS_KEPT, that are not in force yet */
     uint64_t taken_rewrites;
     uint64_t last_users_ms; /* when the users were read before this start, or else this start */
     /* edits.c */
@@ -95,6 +105,12 @@ struct settings {
     bool has_new_peer;   /* has sent all its entries in this iteration */
     uint64_t decided_id; /* these two are what the edits were last decided by */
     enum contact decided_contact;
+    /* forgetting.c */
+    struct buffer forgotten; /* an entry: the covered births, with the highest forgotten life as its time */
+    uint64_t round_id;       /* the open round is about the entries up to this id; 0: there is none */
+    struct buffer round_births; /* SETTINGS_BIRTHS when it began */
+    uint64_t scanned_id;        /* the entries up to it need no further round */
+    uint64_t owed_rounds;       /* node IDs: they are to get a LANE_ROUND */
     /* versions.c */
     uint64_t inspected_id;          /* the entries up to it count in `shares_new_word` */
     _Atomic bool has_delayed_edits; /* versions_delay_edit() has been true at the last decision */
@@ -107,17 +123,18 @@ struct settings {
     char path[LOG_PATH_MAX]; /* empty: nothing is stored */
     struct buffer stored;    /* the file, until the start is over */
     uint64_t stored_id;
-    bool is_unstored, has_failed;
+    bool is_unstored;
+    int error;            /* of the last write: 0 or -errno */
     bool may_create_file; /* it exists, the node has served, or a client has changed something */
     int64_t stores_after_us;
-    _Atomic uint32_t commits, ended_commits; /* calls of settings_commit(); those whose write has ended */
+    int64_t commits, ended_commits; /* commands that have waited for a write; those whose write has ended */
     struct settings_write {
         struct state_write write;
         char path[LOG_PATH_MAX];
         struct buffer file;
         char obstacle[NODE_OBSTACLE_MAX]; /* obstacles_inspect_entries() of that */
         int64_t began_us;
-        uint32_t commits;
+        int64_t commits;
         bool is_open; /* shard 0 has yet to see its end */
     } last;
     _Atomic bool is_pending; /* for settings_are_pending() */
@@ -192,7 +209,7 @@ bool settings_put(struct settings *settings, struct settings_item item, struct b
 bool settings_put_value(struct settings *settings, struct settings_item item, struct slice value,
                         uint64_t at_ms);
 /* A change by a command. `before` matters only for a user without an entry. NULL: there is no such user. */
-bool settings_put_user(struct settings *settings, struct slice name, const struct acl_user *before,
+bool settings_put_user(struct shard *shard, struct slice name, const struct acl_user *before,
                        const struct acl_user *after, int64_t now_ms);
 bool settings_put_acl_file(struct settings *settings, uint64_t text_sum, int64_t now_ms); /* likewise */
 /* history_note_change(), for the item's history. */
@@ -214,6 +231,8 @@ enum reading_flag {
     READING_IS_DECIDED = 1 << 6,   /* a user's edit, at least once: it is in the entry */
     READING_WAS_EDIT = 1 << 7,     /* it has been final, and is kept for E8 of rule.h */
     READING_AWAITS_ENTRY = 1 << 8, /* a history has reopened it, and the entry may come later */
+    READING_IS_KEPT = 1 << 9,      /* the line is missing: `now` is from an earlier reading, or a member's */
+    READING_OVERRIDES_LINE = 1 << 10, /* a variable has set the password of a declared `default` */
     READING_HAS_EDIT = READING_IS_EDIT | READING_WAS_EDIT,
 };
 
@@ -231,7 +250,8 @@ bool reading_find(const struct settings *settings, struct settings_item item, st
 bool reading_put(struct settings *settings, struct settings_item item, const struct reading *reading);
 /* Takes the readings of this node's last start from the entries, if they have any. */
 bool readings_recall(struct settings *settings);
-bool readings_share(struct settings *settings); /* makes them an entry, if they have changed */
+bool readings_were_shared(const struct settings *settings); /* had that start cluster-shared-settings? */
+bool readings_share(struct settings *settings);             /* makes them an entry, if they have changed */
 
 enum reading_source {
     READ_AT_START,
@@ -242,6 +262,8 @@ enum reading_source {
 bool readings_note_directives(struct settings *settings, int64_t now_ms);
 bool readings_note_users(struct settings *settings, const struct acl *users, const struct config *config,
                          enum reading_source source, int64_t now_ms);
+/* If this node's files leave `default` open by saying nothing, takes it from one of these nodes' files. */
+bool readings_inherit_default(struct settings *settings, uint64_t nodes);
 void readings_take_written(struct settings *settings, int64_t now_ms);
 void readings_copy_config(struct settings *settings, struct config *to); /* any thread */
 
@@ -260,6 +282,19 @@ bool edits_release_user(struct settings *settings, struct slice name); /* such a
 bool edits_is_replaced_file(const struct settings *settings, uint64_t text_sum, int64_t now_ms);
 /* The value in force of the factor or the patterns, as CONFIG GET shows it. */
 void edits_get_in_force(struct shard *shard, struct slice name, struct config_text *value);
+
+/* ---- forgetting.c. False: no memory ---- */
+
+/* Completes the entry `bytes` that a command has made of `old`. */
+void forgetting_stamp(struct shard *shard, const struct setting *old, bool was_in_force,
+                      struct buffer *bytes);
+bool forgetting_note_named(struct settings *settings, struct slice name); /* by this node's files */
+/* Call it before a peer's entry of a user is joined. It may turn that into a deletion. */
+bool forgetting_screen(struct settings *settings, struct slice name, const struct setting *own,
+                       struct setting *theirs);
+/* Joins what a node has forgotten. This node must have all the entries that that node had then. */
+bool forgetting_cover(struct settings *settings, const struct setting *forgotten);
+void forgetting_step(struct shard *shard, struct settings *settings);
 
 /* ---- versions.c ---- */
 
@@ -289,6 +324,7 @@ void settings_apply_directives(struct shard *shard, struct settings *settings); 
 
 /* ---- start.c ---- */
 
+uint64_t settings_known_peers(const struct shard *shard); /* node IDs: members, and linked nodes */
 /* Node IDs: the linked peers that have sent all their entries; and those that are in the middle of that. */
 uint64_t settings_heard_peers(const struct shard *shard, const struct settings *settings, uint64_t *midway);
 void settings_advance_start(struct shard *shard, struct settings *settings);
@@ -310,10 +346,10 @@ static inline bool settings_have_news(const struct settings *settings)
     return settings->stored_id != settings->entries.last_id ||
            atomic_load_explicit(&settings->files.has_news, memory_order_relaxed);
 }
-/* Do replies wait for a write? Any shard. */
+/* Do commands wait for a write? */
 static inline bool settings_are_awaited(const struct settings *settings)
 {
-    return atomic_load(&settings->commits) != atomic_load(&settings->ended_commits);
+    return settings->commits != settings->ended_commits;
 }
 enum settings_urgency { SETTINGS_IN_BACKGROUND, SETTINGS_BEFORE_STOP };
 /* If there is a need. Beside a write in the background, it is left to a later call. */

@@ -4,12 +4,23 @@
  *     reading    flags | read ms | now | [ since ms | edited ms | was ]
  *
  * The user without a name stands for all that the files do not have. The readings are the value of an entry,
- * so a node that has lost its disk gets them back from a peer. */
+ * so a node that has lost its disk gets them back from a peer.
+ *
+ * A missing line reads as it did the last time, so it is no edit. That holds for a directive, for the user
+ * `default`, and for all users of a missing or empty ACL file. The readings of `topology` and `requirepass`
+ * only serve to tell what is missing. Tests: test/unit/cluster/settings_readings_test.c. */
 #include "cluster/settings/internal.h"
 
+#include "base/mutant.h"
+#include "base/sha256.h"
+#include "config/config_environment.h"
 #include "persist/shard/persist.h"
 
 static const struct settings_item other_users = {SETTINGS_USER, {"", 0}};
+
+/* The flags that describe what was read, and not what has become of it. */
+constexpr unsigned CONTENT_FLAGS = READING_IS_DEFAULT | READING_IS_REQUIREPASS | READING_HAS_ALL_CHANNELS |
+                                   READING_IS_KEPT | READING_OVERRIDES_LINE;
 
 /* ---- the table ---- */
 
@@ -64,28 +75,54 @@ static bool is_sound(struct settings_item item, const struct reading *reading)
 static bool is_wanted(const struct settings *settings, struct settings_item item)
 {
     if (item.kind == SETTINGS_USER || item.kind == SETTINGS_ACL_FILE) return settings->is_shared;
+    if (slice_equal(item.name, SLICE("topology")) || slice_equal(item.name, SLICE("requirepass")))
+        return true;
     const char *name;
     for (size_t at = 0; item.kind == SETTINGS_DIRECTIVE && (name = settings_next_directive(settings, &at));)
         if (slice_equal(item.name, config_slice(name))) return true;
     return false;
 }
 
+static struct setting find_shared(const struct settings *settings, unsigned node)
+{
+    return settings_find(settings, (struct settings_item){SETTINGS_READINGS, {&(char){(char)node}, 1}});
+}
+
+/* False: there is no more. */
+static bool read_next(struct reader *reader, struct settings_item *item, struct reading *reading)
+{
+    while (reader_has_more(reader)) {
+        const struct script_source record = {.name = read_string(reader)};
+        if (!decode(read_string(reader), reading) || !record.name.len) return false;
+        *item = settings_item_of(&record);
+        if (is_sound(*item, reading)) return true;
+    }
+    return false;
+}
+
+static bool find_default_of(const struct settings *settings, unsigned node, struct reading *reading)
+{
+    struct settings_item item;
+    for (struct reader reader = reader_of(find_shared(settings, node).value);
+         read_next(&reader, &item, reading);)
+        if (item.kind == SETTINGS_USER && slice_equal(item.name, SLICE("default"))) return true;
+    return false;
+}
+
+bool readings_were_shared(const struct settings *settings)
+{
+    return find_default_of(settings, settings->node, &(struct reading){0});
+}
+
 bool readings_recall(struct settings *settings)
 {
-    const char node = (char)settings->node;
-    const struct setting entry =
-        settings_find(settings, (struct settings_item){SETTINGS_READINGS, {&node, 1}});
+    const struct setting entry = find_shared(settings, settings->node);
+    struct settings_item item;
     struct reading reading;
     if (!entry.life) return true;
     script_sources_free(&settings->readings);
-    settings->readings = (struct script_sources){0};
-    for (struct reader reader = reader_of(entry.value); reader_has_more(&reader);) {
-        const struct script_source record = {.name = read_string(&reader)};
-        if (!decode(read_string(&reader), &reading) || !record.name.len) break;
-        const struct settings_item item = settings_item_of(&record);
-        if (is_wanted(settings, item) && is_sound(item, &reading) && !reading_put(settings, item, &reading))
-            return false;
-    }
+    for (struct reader reader = reader_of(entry.value); read_next(&reader, &item, &reading);)
+        if (is_wanted(settings, item) && !reading_put(settings, item, &reading)) return false;
     if (reading_find(settings, other_users, &reading)) settings->last_users_ms = reading.read_ms;
     settings->knows_last_start = true;
     return true;
@@ -119,14 +156,36 @@ bool readings_share(struct settings *settings)
 
 /* ---- a new reading ---- */
 
+/* A default that a new release has changed is no edit. */
+static bool are_same(const struct reading *a, const struct reading *b)
+{
+    return slice_equal(a->now, b->now) || a->flags & b->flags & READING_IS_DEFAULT;
+}
+
+/* For a line that is missing. `next` has what the configuration comes to without it. */
+static struct reading keep_last(struct settings *settings, struct settings_item item, struct reading next)
+{
+    struct reading last;
+    char name[80] = "";
+    if (MUTANT(missing_line_is_an_edit)) return next;
+    if (!reading_find(settings, item, &last) || are_same(&last, &next)) return next;
+    settings_append_name(name, sizeof name, item.name, sizeof name);
+    settings_say(
+        settings, CONFIG_LOG_WARNING,
+        "This node's configuration lacks the %s '%s'. That changes nothing in the cluster; an explicit "
+        "value or a command does",
+        item.kind == SETTINGS_USER ? "user" : "directive", name);
+    settings->has_kept_users |= item.kind == SETTINGS_USER;
+    return (struct reading){.flags = (last.flags & CONTENT_FLAGS) | READING_IS_KEPT, .now = last.now};
+}
+
 /* `next` has the new flags and value. An edit stays, as long as its value does. */
 static bool note(struct settings *settings, struct settings_item item, struct reading next, bool may_be_edit,
                  int64_t now_ms)
 {
     struct reading last = {.now = SLICE("")};
     const bool is_known = reading_find(settings, item, &last);
-    /* A default that a new release has changed is no edit. */
-    const bool is_same = slice_equal(last.now, next.now) || last.flags & next.flags & READING_IS_DEFAULT;
+    const bool is_same = are_same(&last, &next);
     next.read_ms = settings_next_ms(settings, item, now_ms);
     /* The files were read at start-up, so commands since then are later and must win. If a known change is
      * dated in the future, a clock is wrong, and the reading is ordered after that change instead. */
@@ -134,8 +193,8 @@ static bool note(struct settings *settings, struct settings_item item, struct re
     if (next.read_ms <= last.read_ms) next.read_ms = last.read_ms + 1;
     if (is_same && last.flags & READING_HAS_EDIT) {
         /* The next edit is compared with these. */
-        last.flags &= ~(unsigned)(READING_IS_DEFAULT | READING_HAS_ALL_CHANNELS);
-        last.flags |= next.flags & (READING_IS_DEFAULT | READING_HAS_ALL_CHANNELS);
+        const unsigned renewed = CONTENT_FLAGS & ~(unsigned)READING_IS_REQUIREPASS;
+        last.flags = (last.flags & ~renewed) | (next.flags & renewed);
         last.read_ms = next.read_ms;
         last.now = next.now;
         next = last;
@@ -180,6 +239,18 @@ static bool takes_cluster_value(const struct settings *settings, const struct co
     return settings->recalled_ms && persist_is_on(files) && settings_is_always_shared(config_slice(name));
 }
 
+/* Naming another topology gives its defaults. After 0.5.0, which has not noted the last one, only those count
+ * that the topology itself sets. */
+static bool is_missing(const struct settings *settings, const struct config *files, const char *name)
+{
+    struct reading last;
+    if (config_is_given(files, name)) return false;
+    if (!config_is_given(files, "topology") || !config_depends_on_topology(name)) return true;
+    if (!reading_find(settings, settings_directive("topology"), &last))
+        return config_has_default(files, config_slice(name));
+    return slice_equal(last.now, config_slice(config_get_word(files, SLICE("topology"))));
+}
+
 /* The values are those that were asked for, not what they come to on this machine. */
 static bool note_directives(struct settings *settings, bool are_written, int64_t now_ms)
 {
@@ -192,14 +263,19 @@ static bool note_directives(struct settings *settings, bool are_written, int64_t
         struct config_text value;
         if (are_written && !is_from_file(&files, name)) continue;
         config_get_one(&asked, config_slice(name), &value);
-        const struct reading next = {
-            .flags = config_has_default(&asked, config_slice(name)) ? READING_IS_DEFAULT : 0,
-            .now = config_text_slice(&value)};
+        struct reading next = {.flags =
+                                   config_has_default(&asked, config_slice(name)) ? READING_IS_DEFAULT : 0,
+                               .now = config_text_slice(&value)};
+        if (!are_written && is_missing(settings, &files, name))
+            next = keep_last(settings, settings_directive(name), next);
         const bool may_be_edit = !are_written && config_author_of(&files, name) != CONFIG_BY_REWRITE &&
                                  !takes_cluster_value(settings, &files, name);
         has_memory = note(settings, settings_directive(name), next, may_be_edit, now_ms);
         config_text_free(&value);
     }
+    const struct reading topology = {.now = config_slice(config_get_word(&files, SLICE("topology")))};
+    if (has_memory && config_is_given(&files, "topology"))
+        has_memory = reading_put(settings, settings_directive("topology"), &topology);
     config_free(&asked);
     config_free(&files);
     return has_memory;
@@ -218,6 +294,7 @@ struct users_reading {
     enum reading_source source;
     bool are_written;
     int64_t now_ms;
+    bool lacks_file; /* the last start had an ACL file, and nothing has taken its place */
 };
 
 static bool has_only_requirepass(const struct acl_user *user, const struct config *config)
@@ -235,6 +312,47 @@ static bool is_overridden(const struct config *config, struct slice name)
     return false;
 }
 
+/* Has a line for `default` gone, or its password, and does the rest say nothing new? `digest` is that of
+ * requirepass, or empty. */
+static bool lacks_default(const struct settings *settings, const struct acl *users, struct slice digest)
+{
+    const struct acl_user *user = acl_default(users);
+    struct reading last;
+    struct reading password;
+    struct setting was;
+    if (!reading_find(settings, settings_user(user->name), &last) || !setting_read(last.now, &was))
+        return false;
+    if (users->declares_default)
+        return !digest.len && last.flags & READING_OVERRIDES_LINE && user->is_on && !user->passwords.count;
+    return !digest.len || (reading_find(settings, settings_directive("requirepass"), &password) &&
+                           slice_equal(password.now, digest) && !setting_count(&was, SLICE("nopass")));
+}
+
+/* Completes `next` for the user `default`. */
+static bool read_default(struct settings *settings, const struct users_reading *reading, struct reading *next,
+                         bool *may_be_edit)
+{
+    const struct config_text *password = &reading->config->requirepass;
+    char hex[SHA256_HEX_LEN + 1];
+    sha256_hex(password->ptr, password->len, hex);
+    const struct slice digest = {hex, password->len ? SHA256_HEX_LEN : 0};
+    if (has_only_requirepass(acl_default(reading->users), reading->config)) {
+        next->flags |= READING_IS_REQUIREPASS;
+        if (reading->users->declares_default &&
+            config_is_from_variable(reading->config, SLICE("requirepass")))
+            next->flags |= READING_OVERRIDES_LINE;
+    }
+    if (reading->are_written || !lacks_default(settings, reading->users, digest))
+        return reading_put(settings, settings_directive("requirepass"), &(struct reading){.now = digest});
+    /* If the cluster has dropped its password too, the return of the same line must count as an edit. */
+    const struct setting entry = settings_find(settings, settings_user(SLICE("default")));
+    if (setting_count_is_live(setting_count(&entry, SLICE("nopass"))) && !digest.len)
+        *may_be_edit = false;
+    else
+        *next = keep_last(settings, settings_user(SLICE("default")), *next);
+    return true;
+}
+
 static bool note_user(struct settings *settings, const struct users_reading *reading, struct slice name)
 {
     const struct acl_user *user = acl_find(reading->users, name);
@@ -246,12 +364,12 @@ static bool note_user(struct settings *settings, const struct users_reading *rea
     next.now = user ? buffer_contents(&entry) : SLICE("");
     if (reading->config->acl_pubsub_default == CONFIG_PUBSUB_ALLCHANNELS)
         next.flags |= READING_HAS_ALL_CHANNELS;
-    if (user && is_default && has_only_requirepass(user, reading->config))
-        next.flags |= READING_IS_REQUIREPASS;
-    const bool may_be_edit =
-        reading->source == READ_AT_START || (reading->source == READ_BY_LOAD && !is_default);
-    const bool has_memory =
-        !entry.failed && note(settings, settings_user(name), next, may_be_edit, reading->now_ms);
+    if (!user && reading->lacks_file) next = keep_last(settings, settings_user(name), next);
+    bool may_be_edit = reading->source == READ_AT_START || (reading->source == READ_BY_LOAD && !is_default);
+    const bool has_memory = !entry.failed &&
+                            (!is_default || read_default(settings, reading, &next, &may_be_edit)) &&
+                            forgetting_note_named(settings, name) &&
+                            note(settings, settings_user(name), next, may_be_edit, reading->now_ms);
     buffer_free(&entry);
     return has_memory;
 }
@@ -268,6 +386,12 @@ static int64_t find_time_of_others_ms(const struct settings *settings, int64_t n
     return now_ms;
 }
 
+static bool had_acl_file(const struct settings *settings)
+{
+    struct reading last;
+    return reading_find(settings, settings_nameless(SETTINGS_ACL_FILE), &last) && last.now.len;
+}
+
 static bool note_users(struct settings *settings, const struct users_reading *reading, uint64_t text_sum)
 {
     bool has_memory = true;
@@ -279,10 +403,10 @@ static bool note_users(struct settings *settings, const struct users_reading *re
     }
     for (uint32_t i = 0; has_memory && i < reading->users->count; i++)
         has_memory = note_user(settings, reading, acl_at(reading->users, i)->name);
-    if (has_memory && text_sum) {
-        const struct reading next = {.now = {(const char *)&text_sum, sizeof text_sum}};
+    if (has_memory && !reading->lacks_file && (text_sum || had_acl_file(settings))) {
+        const struct reading next = {.now = {(const char *)&text_sum, text_sum ? sizeof text_sum : 0}};
         has_memory = note(settings, settings_nameless(SETTINGS_ACL_FILE), next,
-                          reading->source != READ_WITHOUT_EDITS, reading->now_ms);
+                          text_sum && reading->source != READ_WITHOUT_EDITS, reading->now_ms);
     }
     return has_memory && note(settings, other_users, (struct reading){.now = SLICE("")}, false,
                               find_time_of_others_ms(settings, reading->now_ms));
@@ -291,8 +415,36 @@ static bool note_users(struct settings *settings, const struct users_reading *re
 bool readings_note_users(struct settings *settings, const struct acl *users, const struct config *config,
                          enum reading_source source, int64_t now_ms)
 {
-    const struct users_reading reading = {users, config, source, false, now_ms};
+    const bool has_no_lines = config->aclfile.len ? users->is_blank : !config->users.len;
+    const bool lacks_file = source == READ_AT_START && has_no_lines && had_acl_file(settings);
+    const struct users_reading reading = {users, config, source, false, now_ms, lacks_file};
     return note_users(settings, &reading, config->aclfile.len ? users->text_sum : 0);
+}
+
+bool readings_inherit_default(struct settings *settings, uint64_t nodes)
+{
+    const struct settings_item item = settings_user(SLICE("default"));
+    struct reading own;
+    struct reading theirs;
+    struct setting user;
+    if (settings_find(settings, item).life || !reading_find(settings, item, &own) ||
+        own.flags & READING_IS_KEPT || !setting_read(own.now, &user) ||
+        !setting_count(&user, SLICE("nopass")))
+        return true;
+    for (; nodes; nodes &= nodes - 1) {
+        if (!find_default_of(settings, (unsigned)__builtin_ctzll(nodes), &theirs)) continue;
+        const struct slice text = theirs.flags & READING_IS_EDIT ? theirs.was : theirs.now;
+        if (!text.len || slice_equal(text, own.now) ||
+            (settings->started_users->declares_default && !(theirs.flags & READING_OVERRIDES_LINE)))
+            continue;
+        settings_say(settings, CONFIG_LOG_WARNING,
+                     "This node's configuration has no password, so it takes the user 'default' from node %d",
+                     __builtin_ctzll(nodes));
+        own = (struct reading){(theirs.flags & CONTENT_FLAGS) | READING_IS_KEPT, own.read_ms, .now = text};
+        settings->has_kept_users = true;
+        return reading_put(settings, item, &own) && readings_share(settings);
+    }
+    return true;
 }
 
 /* ---- files that the node has written ---- */
@@ -365,8 +517,8 @@ void readings_take_written(struct settings *settings, int64_t now_ms)
     struct config config;
     readings_copy_config(settings, &config);
     if (text_sum) settings_put_acl_file(settings, text_sum, now_ms);
-    note_users(settings, &(struct users_reading){users, &config, READ_WITHOUT_EDITS, true, now_ms}, text_sum);
+    note_users(settings, &(struct users_reading){users, &config, READ_WITHOUT_EDITS, true, now_ms, false},
+               text_sum);
     config_free(&config);
-    acl_release(settings->written_users);
-    settings->written_users = users;
+    acl_release(users);
 }

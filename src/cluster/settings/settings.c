@@ -8,11 +8,32 @@
 
 /* ---- peers ---- */
 
+static void read_round(struct settings *settings, const struct transit_batch *batch, struct reader *body)
+{
+    struct settings_peer *peer = &settings->peers[batch->node];
+    const uint64_t round_id = read_varint(body);
+    const uint64_t confirmed_id = read_varint(body);
+    struct setting forgotten;
+    reader_require(body, setting_read(read_rest(body), &forgotten) && forgotten.life <= 1);
+    reader_require(body, !body->failed && forgetting_cover(settings, &forgotten));
+    if (body->failed) return;
+    if (round_id && (round_id != peer->round_id || peer->round_link != batch->link))
+        settings->owed_rounds |= node_id_bit(batch->node);
+    peer->round_link = batch->link;
+    peer->round_id = round_id;
+    peer->confirmed_id = confirmed_id;
+}
+
 static void read_message(void *context, const struct transit_batch *batch, struct reader *body)
 {
     struct settings *settings = context;
     struct settings_peer *peer = &settings->peers[batch->node];
     const unsigned lane = transit_batch_lane(batch);
+    if (lane != LANE_ENTRIES && peer->failed_link != batch->link) {
+        settings->has_unsent |= lane == LANE_ROUND || peer->listed_link != batch->link;
+        peer->listed_link = batch->link;
+        if (lane == LANE_ROUND) read_round(settings, batch, body);
+    }
     struct slice rest = read_rest(body);
     if (lane == LANE_SUMMARY) {
         buffer_clear(&peer->summary);
@@ -34,11 +55,31 @@ static void read_message(void *context, const struct transit_batch *batch, struc
     if (body->failed) peer->failed_link = batch->link; /* it closes, and the next brings everything again */
 }
 
-/* Follows the entries. False: no memory. */
+/* These follow the entries. False: no memory. */
+
+static bool send_round(struct shard *shard, struct settings *settings, unsigned node)
+{
+    const struct settings_peer *peer = &settings->peers[node];
+    if (!(settings->owed_rounds & node_id_bit(node))) return true;
+    struct buffer message = {0};
+    const size_t begun = link_message_begin(&message, LINK_SETTINGS);
+    write_byte(&message, LANE_ROUND);
+    write_varint(&message, settings->round_id);
+    write_varint(&message, peer->round_link == peer->link ? peer->round_id : 0);
+    buffer_append(&message, settings->forgotten.begin, buffer_len(&settings->forgotten));
+    link_message_end(&message, begun);
+    peers_state(shard)->lane->wakes = true;
+    if (!transit_send(&shard_node(shard)->cluster->transit, node, peer->link, &message)) return false;
+    settings->owed_rounds &= ~node_id_bit(node);
+    return true;
+}
+
 static bool send_state(struct shard *shard, const struct settings *settings, unsigned node,
                        struct settings_peer *peer)
 {
     const bool has_heard = settings->has_heard;
+    /* The peer may have a forgotten user, and must not end its start before it has the deletion again. */
+    if (buffer_len(&settings->forgotten) && peer->listed_link != peer->link) return true;
     if (has_heard ? peer->sent_summary == settings->summary_version : peer->knows_of_start) return true;
     struct buffer message = {0};
     const size_t begun = link_message_begin(&message, LINK_SETTINGS);
@@ -67,42 +108,25 @@ static void send_all(struct shard *shard, struct settings *settings)
         if (peer->link != route.link) {
             peer->sent_id = peer->sent_summary = 0;
             peer->knows_of_start = false;
+            if (settings->round_id || buffer_len(&settings->forgotten))
+                settings->owed_rounds |= node_id_bit(node);
         }
         peer->link = route.link;
         if (route.link && !(peers_send_sources(shard, &route, &settings->entries, &peer->sent_id) &&
-                            send_state(shard, settings, node, peer)))
+                            send_round(shard, settings, node) && send_state(shard, settings, node, peer)))
             settings->has_unsent = true;
     }
 }
 
-/* ---- the service. Other shards than the first only delay commands during the start, and replies ---- */
+/* ---- the service. Other shards than the first only delay commands during the start ---- */
 
 struct settings_shard {
-    bool is_gate_closed, holds_replies;
+    bool is_gate_closed;
 };
 
 static struct settings_shard *own_state(const struct shard *shard)
 {
     return service_state(shard, &settings_service);
-}
-
-void settings_hold_reply(struct shard *shard, struct session *session)
-{
-    const struct settings *settings = settings_of(shard);
-    if (!settings || !settings_are_awaited(settings)) return;
-    session->awaited_settings = atomic_load(&settings->commits);
-    service_set_active(shard, &settings_service, true);
-}
-
-static enum service_reply check_reply(struct shard *shard, struct session *session)
-{
-    if (LIKELY(!session->awaited_settings)) return SERVICE_REPLY_GOES;
-    if (atomic_load(&settings_of(shard)->ended_commits) < session->awaited_settings) {
-        own_state(shard)->holds_replies = true;
-        return SERVICE_REPLY_WAITS;
-    }
-    session->awaited_settings = 0;
-    return SERVICE_REPLY_GOES;
 }
 
 bool settings_are_ready(const struct shard *shard)
@@ -136,8 +160,7 @@ static void open_gate_if_due(struct shard *shard, const struct settings *setting
     own_state(shard)->is_gate_closed = false;
     users_refresh(shard); /* first: it closes the clients whose logins have been revoked */
     service_set_gate(shard, &settings_service, false);
-    if (shard_index(shard) != 0 && !own_state(shard)->holds_replies)
-        service_set_active(shard, &settings_service, false);
+    if (shard_index(shard) != 0) service_set_active(shard, &settings_service, false);
 }
 
 static void configure(struct shard *shard)
@@ -164,10 +187,6 @@ static void before_commands(struct shard *shard)
 static void before_replies(struct shard *shard)
 {
     struct settings *settings = settings_of(shard);
-    if (UNLIKELY(own_state(shard)->holds_replies)) {
-        own_state(shard)->holds_replies = false;
-        service_retry_replies(shard, false);
-    }
     if (shard_index(shard) != 0) return;
     if (UNLIKELY(settings->changes || settings->has_new_directives))
         settings_apply_directives(shard, settings);
@@ -181,6 +200,7 @@ static void tick(struct shard *shard)
     struct settings *settings = settings_of(shard);
     if (shard_index(shard) != 0) return;
     edits_step(shard, settings, true);
+    forgetting_step(shard, settings);
     settings_store(shard, settings, SETTINGS_IN_BACKGROUND);
     drift_step(shard, settings);
     send_all(shard, settings);
@@ -196,19 +216,18 @@ static void end(struct shard *shard)
     if (UNLIKELY(stops || begins_to_store || settings->last.is_open || settings_have_news(settings) ||
                  settings_are_awaited(settings)))
         settings_store(shard, settings,
-                       stops && !settings->has_failed ? SETTINGS_BEFORE_STOP : SETTINGS_IN_BACKGROUND);
+                       stops && !settings->error ? SETTINGS_BEFORE_STOP : SETTINGS_IN_BACKGROUND);
 }
 
 static int64_t due_us(const struct shard *shard)
 {
     const struct settings *settings = settings_of(shard);
     if (is_gate_closed(shard) && atomic_load(&settings->is_ready)) return SERVICE_AT_ONCE;
-    if (own_state(shard)->holds_replies) return shard_monotonic_us(shard) + RETRY_US;
     if (shard_index(shard) != 0) return INT64_MAX;
     const bool has_users = settings->is_shared && settings->users_id != settings->entries.last_id;
     if (settings->has_unsent || settings->changes || has_users || settings_are_awaited(settings))
         return shard_monotonic_us(shard) + RETRY_US;
-    const bool polls = !settings->has_heard || settings->has_new_directives;
+    const bool polls = !atomic_load(&settings->is_ready) || settings->has_new_directives;
     return polls ? shard_monotonic_us(shard) + POLL_US : INT64_MAX;
 }
 
@@ -229,7 +248,6 @@ const struct service settings_service = {
     .tick = tick,
     .end = end,
     .may_evict = may_evict,
-    .check_reply = check_reply,
     .refuse = settings_refuse,
     .delays = settings_delays,
 };

@@ -16,6 +16,7 @@
  *     LINK_SETTINGS   0 u8 | source record ...
  *                     1 u8 | a summary (drift.c); all entries came before it
  *                     2 u8                        the same, from a node that has not heard from its peers yet
+ *                     3 u8 | its round | the receiver's, confirmed | what it has forgotten (forgetting.c)
  *
  * It is shard 0's unless noted, and needs no partition. Tests: test/blackbox/cluster/shared_settings_test.py,
  * shared_config_test.py, edited_files_test.py, the simulator. */
@@ -56,17 +57,19 @@ void settings_note_user(struct shard *shard, const struct acl *before, struct sl
  * CONFIG RESET. */
 void settings_note_config(struct shard *shard, const struct config_update *update, const struct config *old,
                           bool resets);
-/* ACL LOAD, on any node, with the results of users_read_file(). It takes both references. */
-void settings_load_users(struct shard *shard, struct acl *loaded, struct acl *as_at_start);
+/* ACL LOAD, on any node, with the results of users_read_file(). It takes both references. False: the file is
+ * outdated, and the users stay as they are. */
+bool settings_load_users(struct shard *shard, struct acl *loaded, struct acl *as_at_start);
 /* Any shard: CONFIG REWRITE has written these values, and these users unless there is an ACL file; ACL SAVE
  * these users, as a text with this users_sum_text(). */
 void settings_note_rewrite(struct shard *shard, const struct config *written, struct acl *users);
 void settings_note_saved_users(struct shard *shard, struct acl *users, uint64_t text_sum);
 
-/* What has been noted is to be stored without delay. */
-void settings_commit(struct shard *shard);
-/* Afterwards, on the session's shard: its output waits for that, while its next commands run. */
-void settings_hold_reply(struct shard *shard, struct session *session);
+/* Ends shard 0's part of such a command, which then waits until what it has noted is stored, as in
+ * shard/disk_wait.h. It uses the last two of the part's numbers. */
+void settings_commit(struct shard *shard, struct scatter_part *part);
+/* Afterwards, on the session's shard. False: that has failed, and it has replied with MISCONF. */
+bool settings_check_stored(struct command_context *ctx, const struct scatter_part *parts);
 
 /* ---- for DOCTOR ---- */
 

@@ -8,7 +8,10 @@
  * Until then a client may log in and ask how the start goes, so that it finds a loading server as on Redis.
  * All its other commands wait, unless they get -LOADING. If its user has lost a password meanwhile, it is
  * closed before any of them runs (apply.c). The node evicts nothing either, as its maxmemory may be
- * outdated, except to fit its files into its container (persist/shard/load_passes.h). */
+ * outdated, except to fit its files into its container (persist/shard/load_passes.h).
+ *
+ * A node whose `default` is open may merely lack its password (readings.c). So its clients also wait until
+ * the linked peers have shared their readings. If it has stored nothing, no timer ends its start. */
 #include "cluster/settings/internal.h"
 
 #include <stdio.h>
@@ -17,6 +20,8 @@
 
 static bool read_files(struct settings *settings, struct config *config)
 {
+    if (!config_is_given(config, "cluster-shared-settings") && !config_is_given(config, "topology"))
+        config->cluster_shared_settings = settings->is_shared |= readings_were_shared(settings);
     if (!readings_recall(settings)) return false;
     if (!settings->knows_last_start && !settings_recall_old_directives(settings, config)) return false;
     return readings_note_directives(settings, settings->started_ms) && edits_decide_directives(settings) &&
@@ -69,7 +74,6 @@ bool settings_start_users(struct shard *shard)
         obstacles_note_entries(shard, obstacle);
         versions_limit_links(shard, settings);
         settings->started_users = acl_retain(shard_node(shard)->acl);
-        settings->written_users = acl_retain(shard_node(shard)->acl);
         has_memory = (settings->knows_last_start || settings_recall_old_users(settings, config)) &&
                      readings_note_users(settings, settings->started_users, config, READ_AT_START,
                                          settings->started_ms) &&
@@ -86,11 +90,12 @@ void settings_close(struct settings *settings)
     config_free(&settings->files.config);
     acl_release(settings->files.users);
     acl_release(settings->started_users);
-    acl_release(settings->written_users);
     for (unsigned node = 0; node < ORIGIN_NODES; node++) buffer_free(&settings->peers[node].summary);
     script_sources_free(&settings->entries);
     script_sources_free(&settings->readings);
     buffer_free(&settings->reborn);
+    buffer_free(&settings->forgotten);
+    buffer_free(&settings->round_births);
     buffer_free(&settings->stored);
     buffer_free(&settings->last.file);
     buffer_free(&settings->summary);
@@ -105,6 +110,15 @@ static uint64_t find_linked(const struct cluster *cluster)
     for (unsigned node = 1; node < ORIGIN_NODES; node++)
         if (atomic_load(&cluster->transit.links[node])) linked |= node_id_bit(node);
     return linked;
+}
+
+uint64_t settings_known_peers(const struct shard *shard)
+{
+    const struct cluster *cluster = shard_node(shard)->cluster;
+    uint64_t peers = find_linked(cluster);
+    for (unsigned node = 1; node < ORIGIN_NODES; node++)
+        if (node != cluster->node && cluster_has_member(cluster, node)) peers |= node_id_bit(node);
+    return peers;
 }
 
 uint64_t settings_heard_peers(const struct shard *shard, const struct settings *settings, uint64_t *midway)
@@ -147,15 +161,22 @@ static bool recall_from_peers(struct shard *shard, struct settings *settings)
                      (!settings->is_shared || readings_note_users(settings, settings->started_users, &config,
                                                                   READ_AT_START, settings->started_ms));
     else
-        has_memory =
-            recall_old_edit(settings, SETTINGS_FACTOR, atomic_load(&cluster->spread.is_factor_edited)) &&
-            recall_old_edit(settings, SETTINGS_PATTERNS,
-                            atomic_load(&cluster->home.view.is_edited) &&
-                                config_author_of(&config, SETTINGS_PATTERNS) != CONFIG_BY_REWRITE);
+        has_memory = recall_old_edit(settings, SETTINGS_FACTOR,
+                                     atomic_load(&cluster->spread.is_factor_edited) &&
+                                         config_is_given(&config, SETTINGS_FACTOR)) &&
+                     recall_old_edit(settings, SETTINGS_PATTERNS,
+                                     atomic_load(&cluster->home.view.is_edited) &&
+                                         config_is_given(&config, SETTINGS_PATTERNS) &&
+                                         config_author_of(&config, SETTINGS_PATTERNS) != CONFIG_BY_REWRITE);
     config_free(&config);
     settings->recalled_ms = 0;
     settings->knows_last_start = has_memory;
     return has_memory;
+}
+
+static bool is_open(const struct shard *shard)
+{
+    return settings_are_shared(shard) && acl_user_is_open(acl_default(shard_node(shard)->acl));
 }
 
 static bool may_end_start(struct shard *shard, struct settings *settings)
@@ -170,10 +191,12 @@ static bool may_end_start(struct shard *shard, struct settings *settings)
     if (settings->has_heard_running_peer) return true;
     if (!peers_state(shard)->has_served && waited_ms < shard_config(shard)->cluster_start_wait_ms)
         return false;
-    bool has_peers = false;
-    for (unsigned node = 1; node < ORIGIN_NODES; node++)
-        has_peers |= node != settings->node && cluster_has_member(cluster, node);
-    if (settings->is_shared && has_peers && !heard)
+    const bool is_cut_off = !heard && settings_known_peers(shard);
+    if (!settings->knows_last_start && is_open(shard) && (is_cut_off || !peers_state(shard)->has_served)) {
+        atomic_store(&settings->is_overdue, true);
+        return false;
+    }
+    if (settings->is_shared && is_cut_off)
         settings_say(settings, CONFIG_LOG_WARNING,
                      "This node has heard from no other member, and admits the users that it has stored");
     return true;
@@ -182,6 +205,7 @@ static bool may_end_start(struct shard *shard, struct settings *settings)
 void settings_advance_start(struct shard *shard, struct settings *settings)
 {
     if (!may_end_start(shard, settings)) return;
+    atomic_store(&settings->is_overdue, false);
     if (!settings->knows_last_start && !recall_from_peers(shard, settings)) return;
     /* See add_edited_passwords(). */
     if (!settings->has_decided_users && settings->has_edits) settings->users_id = 0;
@@ -196,6 +220,9 @@ void settings_advance_start(struct shard *shard, struct settings *settings)
 void settings_end_start(struct shard *shard, struct settings *settings)
 {
     if (!settings->has_heard || settings->changes || settings->has_new_directives) return;
+    const struct cluster *cluster = shard_node(shard)->cluster;
+    for (uint64_t nodes = find_linked(cluster) & ~atomic_load(&cluster->hung); nodes; nodes &= nodes - 1)
+        if (!buffer_len(&settings->peers[__builtin_ctzll(nodes)].summary) && is_open(shard)) return;
     atomic_store(&settings->is_ready, true);
     if (settings->is_shared)
         node_knock(shard_node(shard), UINT64_MAX >> (64 - atomic_load(&shard_node(shard)->shard_count)));
@@ -228,7 +255,9 @@ bool settings_delays(const struct shard *shard, const struct session *session, c
 const char *settings_refuse(const struct shard *shard, const struct session *session,
                             const struct command *command)
 {
-    if (atomic_load(&shard_node(shard)->cluster->identity.stage) != FOUNDING_NEW) return NULL;
     if (command->flags & COMMAND_SUBSCRIBER || !settings_delays(shard, session, command)) return NULL;
-    return "LOADING This node is not a member of a cluster yet. See cluster_waits_for in INFO cluster";
+    if (atomic_load(&shard_node(shard)->cluster->identity.stage) == FOUNDING_NEW)
+        return "LOADING This node is not a member of a cluster yet. See cluster_waits_for in INFO cluster";
+    if (!atomic_load(&settings_of(shard)->is_overdue)) return NULL;
+    return "LOADING This node has no password, and waits to hear from a member whether its cluster has one";
 }

@@ -182,15 +182,17 @@ bool settings_note_proposal(struct settings *settings, struct settings_item item
     return settings_put(settings, history_of(item), &history);
 }
 
-bool settings_put_user(struct settings *settings, struct slice name, const struct acl_user *before,
+bool settings_put_user(struct shard *shard, struct slice name, const struct acl_user *before,
                        const struct acl_user *after, int64_t now_ms)
 {
+    struct settings *settings = settings_of(shard);
     const struct settings_item item = settings_user(name);
     const uint64_t at_ms = settings_next_ms(settings, item, now_ms);
     struct setting states[2] = {settings_find(settings, item)};
     struct buffer configured = {0};
     struct buffer bytes = {0};
     setting_set_user(&states[0], before, after, (int64_t)at_ms, &bytes);
+    forgetting_stamp(shard, &states[0], before != NULL, &bytes);
     if (!states[0].life && before) setting_set_user(&states[0], NULL, before, 0, &configured);
     bytes.failed |= configured.failed;
     /* The history goes first: a peer that has the change must know what it has replaced. */
@@ -223,6 +225,8 @@ bool settings_join(struct settings *settings, const struct script_source *theirs
         return false;
     const struct settings_item item = settings_item_of(theirs);
     const struct setting own = settings_find(settings, item);
+    if (item.kind == SETTINGS_FORGOTTEN) return true; /* 0.5.0 relays it, out of order */
+    if (item.kind == SETTINGS_USER && !forgetting_screen(settings, item.name, &own, &other)) return false;
     /* Its clients must go, although this node has missed the deletion. */
     const bool is_reborn = item.kind == SETTINGS_USER && setting_exists(&other) && other.life > own.life &&
                            other.life > 1 && (!own.life || setting_exists(&own));

@@ -689,8 +689,7 @@ void clients_flush_output(struct shard *shard)
         struct session *s = shard->output;
         shard->output = s->output_next;
         const bool may_wait = shard->modes & SHARD_HOLDS_REPLIES || s->awaited_snapshot ||
-                              s->awaited_settings || s->home_shown.term ||
-                              (s->relay && s->relay->holds_replies);
+                              s->home_shown.term || (s->relay && s->relay->holds_replies);
         if (UNLIKELY(may_wait) && waits_for_disk(shard, s)) {
             hold_back(shard, s);
             continue;

@@ -430,6 +430,8 @@ static struct acl *read_text(struct shard *shard, struct slice text, const char 
     if (!acl) return NULL;
     if (!as_at_start && (is_declared || !keeps_default)) audit_default(shard, acl, is_declared);
     acl->text_sum = users_sum_text(text);
+    acl->declares_default = is_declared;
+    acl->is_blank = !config_trim(text).len;
     return acl;
 }
 

@@ -10,9 +10,9 @@ import sys
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import Cluster, config_file  # noqa: E402
+from cluster import Cluster, at_once, config_file, direct_members  # noqa: E402
 from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
-from queries import OK  # noqa: E402
+from queries import OK, fails  # noqa: E402
 from releases import end  # noqa: E402
 from resp import ConnectionClosed  # noqa: E402
 from shared_settings import ALL, SHARED, admitting, edit, split, values, wait_login  # noqa: E402
@@ -306,10 +306,11 @@ def a_file_that_the_cluster_has_replaced_changes_nothing(t):
             for node in 2, 3:
                 if restarts:
                     cluster.restart(node)
-                equal(cluster.call(node, 'ACL', 'LOAD'), b'OK')
+                fails(cluster.nodes[node].conn().call('ACL', 'LOAD'), 'ERR', 'ACL LOAD has changed nothing')
                 flush(cluster)
                 equal(logins(cluster, 'app', 'one', 'two', 'three'), [0, 0, 3])
-        true(b'ACL LOAD changes nothing' in cluster.nodes[3].log(), 'the log says so')
+        write_users(cluster.nodes[2], app='three')
+        equal(cluster.call(2, 'ACL', 'LOAD'), b'OK', 'its users are in force already')
         acl_path(cluster.nodes[3]).write_text(acl_path(cluster.nodes[3]).read_text() + '# on purpose\n')
         cluster.call(3, 'ACL', 'LOAD')
         flush(cluster)
@@ -545,6 +546,136 @@ def a_new_user_in_a_file_recovers_a_cluster_that_admits_nobody(t):
         pathlib.Path(cluster.nodes[2].config).write_text('user rescue on >word ~* &* +@all\n')
         cluster.nodes[2].restart()
         wait_login(cluster, 'rescue', 'word')
+
+
+# ---- missing lines ----
+
+def start_with(t, size, prepare, login):
+    """Members whose users come only from their files. A Cluster would need an open `default` to start."""
+    nodes = [t.start([*args, *SHARED, '--appendonly', 'yes'], start=False) for args in direct_members(size).values()]
+    for node, server in enumerate(nodes, 1):
+        prepare(node, server)
+    at_once(lambda server: server.start(), nodes)
+    cluster = Cluster.of(*nodes)
+    cluster.settle(login=login)
+    return cluster
+
+
+def expect_closed(cluster):
+    cluster.settle(login=('word',))
+    equal(logins(cluster, 'default', 'word', 'wrong'), [len(cluster.nodes), 0])
+
+
+@suite.test
+def a_missing_password_opens_no_node(t):
+    def prepare(node, server):
+        config_file()(node, server)
+        server.env = {'WEFT_REQUIREPASS': 'word'} if node < 3 else {}
+    cluster = start_with(t, 3, prepare, ('word',))
+    expect_closed(cluster)      # node 3 has never had it
+    server = cluster.nodes[2]
+    server.env = {}
+    for text, loses_disk in ('', False), ('requirepass ""', False), ('', True):
+        pathlib.Path(server.config).write_text(text)
+        wipe(server) if loses_disk else server.kill()
+        server.start()
+        expect_closed(cluster)
+    for other in cluster.nodes.values():
+        other.kill()
+    server.start()
+    equal(logins(Cluster.of(server), 'default', 'word', 'wrong'), [1, 0], 'alone')
+    for node in 1, 3:
+        cluster.nodes[node].start()
+    pathlib.Path(server.config).write_text('user default on nopass ~* &* +@all')
+    server.restart()
+    wait_login(cluster, 'default', 'wrong')
+
+
+@suite.test
+def a_missing_variable_uncovers_no_nopass(t):
+    def prepare(node, server):
+        acl_files()(node, server)
+        server.env = {'WEFT_REQUIREPASS': 'word'}
+    cluster = start_with(t, 2, prepare, ('word',))
+    server = cluster.nodes[2]
+    server.env = {}
+    server.restart()
+    expect_closed(cluster)
+    write_users(server, app='one')
+    with server.conn() as c:
+        equal([c('AUTH', 'word'), c('ACL', 'LOAD')], [b'OK'] * 2)
+    wait_login(cluster, 'app', 'one')
+    expect_closed(cluster)
+
+
+@suite.test
+def a_missing_or_empty_acl_file_deletes_no_user(t):
+    def prepare(node, server):
+        config_file('requirepass word\naclfile users.acl\n')(node, server)
+        acl_path(server).write_text('user default on >word ~* &* +@all -flushall\nuser app on >one\n')
+    cluster = start_with(t, 2, prepare, ('word',))
+    server = cluster.nodes[2]
+    acl_path(server).write_text('\n')
+    for text in 'requirepass word\naclfile users.acl\n', 'requirepass word\n', '':
+        pathlib.Path(server.config).write_text(text)
+        server.restart()
+        expect_closed(cluster)
+        equal(logins(cluster, 'app', 'one'), [2], text)
+        with server.conn() as c:
+            c('AUTH', 'word')
+            fails(c.call('FLUSHALL'), 'NOPERM')
+    pathlib.Path(server.config).write_text('aclfile users.acl\n')
+    acl_path(server).write_text('# no users\n')
+    server.restart()
+    wait_login(cluster, 'app', 'one', ())
+    expect_closed(cluster)
+
+
+@suite.test
+def a_password_that_the_cluster_has_dropped_returns_with_its_line(t):
+    cluster = start_with(t, 2, config_file('requirepass word'), ('word',))
+    server = cluster.nodes[1]
+    with server.conn() as c:
+        equal([c('AUTH', 'word'), c('CONFIG', 'SET', 'requirepass', '')], [b'OK'] * 2)
+    for text, open_nodes in ('', (1, 2)), ('requirepass word', ()):
+        pathlib.Path(server.config).write_text(text)
+        server.restart()
+        server.conn().pipeline([('AUTH', 'default', 'word'), ('CONFIG', 'SET', 'timeout', 0)])  # after the start
+        wait_login(cluster, 'default', 'wrong', open_nodes)
+
+
+@suite.test
+def missing_directives_keep_the_values_of_the_cluster(t):
+    lines = {'cluster-shared-settings': 'yes', 'timeout': '100', 'cluster-replication-factor': '1',
+             'cluster-home-keys': 'h:*'}
+    text = ''.join('%s %s\n' % pair for pair in lines.items())
+    with Cluster(t, 2, ['--cluster-start-wait-ms', 500, '--appendonly', 'yes'], prepare=config_file(text)) as cluster:
+        cluster.call(1, 'CONFIG', 'SET', 'timeout', 200)
+        cluster.settle(patterns='h:*')
+        for next_text in '', text:
+            for node, server in cluster.nodes.items():
+                pathlib.Path(server.config).write_text(next_text)
+                cluster.restart(node)
+            flush(cluster)
+            equal([set(values(cluster, name)) for name in lines], [{b'yes'}, {b'200'}, {b'1'}, {b'h:*'}])
+        true(b"lacks the directive 'timeout'" in server.log(), 'the log says so')
+
+
+@suite.test
+def a_new_disk_without_a_password_runs_nothing_until_it_hears_from_a_member(t):
+    with Cluster(t, 2, [*SHARED, '--cluster-name', 'shop'], prepare=config_file()) as cluster:
+        cluster.call(1, 'CONFIG', 'SET', 'requirepass', 'word')
+        server = cluster.nodes[2]
+        wipe(server)
+        split(cluster, 2)
+        server.awaits_data = False
+        server.start()
+        early = server.conn()
+        wait_until(lambda: int(server.info()['uptime_in_seconds']) >= 2, 30, 'its start wait is over')
+        fails(early.call('ACL', 'SETUSER', 'backdoor', 'on', 'nopass'), 'LOADING')
+        cluster.network.heal()
+        true(early.at_end(), 'the client that has not logged in is closed')
+        expect_closed(cluster)
 
 
 # ---- the start ----

@@ -235,8 +235,8 @@ def changes_of_shared_settings_are_answered_when_they_are_stored(t):
             for c, (words, text) in zip(clients, changes):
                 c.send([words, ('SET', text, 1)])
                 wait_until(lambda shown=text: is_shown(other, shown), 60, 'the change is in force')
-                wait_for(lambda key=text: other('GET', key), b'1')
             equal(select.select([c.sock for c in clients], [], [], 0.2)[0], [])
+            equal(other('DBSIZE'), 0, 'the next commands wait too')
         for c, (_, text) in reversed(list(zip(clients, changes))):
             equal((c.read(), disk.holds(text.encode(), synced=True), c.read()), (OK, True, OK))
 

@@ -3,13 +3,14 @@
 import hashlib
 import os
 import pathlib
+import shutil
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import QUICK, Cluster, at_once, config_file  # noqa: E402
+from cluster import QUICK, Cluster, at_once, config_file, start_member  # noqa: E402
 from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 from placement import key_on, placed  # noqa: E402
-from queries import OK, pairs  # noqa: E402
+from queries import OK, call, fails, pairs  # noqa: E402
 from server import ServerFailed  # noqa: E402
 from shared_settings import ALL, SHARED, admitting, edit, split, values, wait_login  # noqa: E402
 
@@ -217,7 +218,10 @@ def a_restricted_user_gains_nothing_through_another_node(t):
 @suite.test
 def a_thousand_users_reach_a_new_member(t):
     with Cluster(t, 2, SHARED, first=1) as cluster:
-        cluster.nodes[1].conn().pipeline([('ACL', 'SETUSER', 'u%d' % i, 'on', '>p%d' % i) for i in range(1000)])
+        def create(first):      # each command waits for a write of the file, which clients share
+            with cluster.nodes[1].conn() as c:
+                c.pipeline([('ACL', 'SETUSER', 'u%d' % i, 'on', '>p%d' % i) for i in range(first, 1000, 20)])
+        at_once(create, range(20))
         cluster.add(2)
         wait_until(lambda: cluster.call(2, 'ACL', 'LIST') == cluster.call(1, 'ACL', 'LIST'), 30, 'it has all users')
 
@@ -239,6 +243,145 @@ def a_damaged_file_stops_the_start(t):
         true(not server.alive(), 'it has not started')
         path.unlink()
         server.start()
+
+
+def stored_path(server):
+    return pathlib.Path(server.dir, 'weft-data', 'settings')
+
+
+@suite.test
+def a_change_that_cannot_be_stored_gets_misconf_and_stays_in_force(t):
+    def prepare(node, server):
+        config_file('aclfile users.acl\n' + 'appendonly yes\n' * (node == 1))(node, server)
+        pathlib.Path(server.dir, 'users.acl').write_text('user leaver on >word\n')
+    with Cluster(t, 2, SHARED, prepare=prepare) as cluster:
+        for server in cluster.nodes.values():
+            wait_until(stored_path(server).exists, 30, 'it has stored its settings')
+            stored_path(server).unlink()
+            stored_path(server).mkdir()
+        c = cluster.nodes[1].conn()
+        for words in (('ACL', 'LOAD'), ('ACL', 'DELUSER', 'leaver'), ('ACL', 'DELUSER', 'leaver'), ('ACL', 'SAVE'),
+                      ('ACL', 'SETUSER', 'app'), ('CONFIG', 'SET', 'timeout', 100), ('CONFIG', 'RESET', 'timeout'),
+                      ('CONFIG', 'SET', 'requirepass', ''), ('CONFIG', 'REWRITE')):
+            fails(c.call(*words), 'MISCONF', 'cannot store its settings: Is a directory')
+        for words in ('MULTI',), ('SET', 'key', 1), ('CONFIG', 'SET', 'timeout', 200), ('CONFIG', 'SET', 'spin-us', 5):
+            c(*words)
+        replies = c.call('EXEC')[1]
+        fails(replies[1], 'MISCONF')
+        equal([replies[0], replies[2]], [OK, OK], 'neither is a shared setting')
+        wait_login(cluster, 'leaver', 'word', ())
+        wait_for(lambda: set(values(cluster, 'timeout')), {b'200'})
+        equal(cluster.call(2, 'ACL', 'DELUSER', 'app'), 1, 'node 2 has no persistence')
+        stored_path(cluster.nodes[1]).rmdir()
+        equal(c('ACL', 'DELUSER', 'leaver'), 0)
+        true(b'leaver' in stored_path(cluster.nodes[1]).read_bytes(), 'it is stored')
+
+
+# ---- deleted users ----
+
+def wait_forgotten(servers, name):
+    """A command has the node store all that it knows."""
+    def remembers(server):
+        call(server, 'CONFIG', 'SET', 'timeout', 0)
+        return name in stored_path(server).read_bytes()
+    wait_until(lambda: not any(map(remembers, servers)), 30, 'they have forgotten it', 0.1)
+
+
+def create(server, *names, password='word'):
+    for name in names:
+        call(server, 'ACL', 'SETUSER', name, 'on', '>' + password, *ALL)
+
+
+@suite.test
+def deleted_users_are_forgotten_and_no_old_disk_brings_them_back(t):
+    with Cluster(t, 3, [*SHARED, '--appendonly', 'yes']) as cluster:
+        first, second, third = servers = cluster.nodes.values()
+        create(first, 'lease', 'again', 'stays')
+        cluster.settle()
+        third.kill()
+        old = stored_path(third).read_bytes()
+        call(second, 'ACL', 'DELUSER', 'lease', 'again', 'lease-unknown')
+        cluster.restart(1)
+        true(b'lease' in stored_path(second).read_bytes(), 'a member has not confirmed it')
+        third.start()
+        wait_forgotten(servers, b'lease')
+        create(second, 'again', password='new')
+        third.kill()
+        stored_path(third).write_bytes(old)
+        cluster.restart(1, 2)
+        split(cluster, 3)
+        third.args += ['--cluster-start-wait-ms', '600000']
+        third.awaits_data = False
+        early = third.start().conn()
+        equal(early.call('AUTH', 'lease', 'word'), OK)
+        early.send([('ACL', 'SETUSER', 'backdoor')])
+        cluster.heal()
+        true(early.at_end(), 'it is closed before its command runs')
+        wait_forgotten(servers, b'lease')
+        equal([call(s, 'ACL', 'USERS') for s in servers], [[b'again', b'default', b'stays']] * 3)
+        equal([admitting(cluster, 'again', word) for word in ('word', 'new')], [set(), {1, 2, 3}])
+
+
+@suite.test
+def a_forgotten_member_brings_back_its_own_changes_but_no_deleted_user(t):
+    with Cluster(t, 3, [*SHARED, '--appendonly', 'yes']) as cluster:
+        first, second, third = cluster.nodes.values()
+        create(third, 'lease', 'revoked')
+        cluster.settle()
+        split(cluster, 3)
+        create(third, 'made-apart')
+        call(third, 'ACL', 'DELUSER', 'revoked')
+        call(first, 'CLUSTER', 'FORGET', 3)
+        call(first, 'ACL', 'DELUSER', 'lease')
+        wait_forgotten([first, second], b'lease')
+        first.kill()
+        shutil.rmtree(os.path.join(first.dir, 'weft-data'))     # it learns from node 2 what has been forgotten
+        first.start()
+        cluster.settle([1, 2])
+        cluster.lose(2)
+        cluster.network.heal()
+        for s in first, third:
+            wait_for(lambda s=s: call(s, 'ACL', 'USERS'), [b'default', b'made-apart'])
+
+
+@suite.test
+def a_merge_keeps_the_users_of_both_clusters(t):
+    both = [start_member(t, node, *SHARED, '--cluster-name', 'shop', start=False) for node in (1, 2)]
+    for node, s in enumerate(both, 1):
+        s.awaits_data = False
+        wait_for(lambda s=s.start(): s.conn().call('CLUSTER', 'CREATE'), OK)
+        wait_for(lambda s=s: s.conn().call('DBSIZE'), (':', 0))
+    for node, s in enumerate(both, 1):
+        create(s, 'of%d' % node)
+    for s in both:
+        create(s, 'lease')
+        call(s, 'ACL', 'DELUSER', 'lease')
+    wait_forgotten(both, b'lease')
+    first, other = both
+
+    def meet():
+        return call(first, 'CLUSTER', 'MEET', '127.0.0.1', other.port, other.cluster_port)
+    wait_for(lambda: meet() and first.info()['cluster_split'], '1')
+    call(first, 'CLUSTER', 'MERGE', first.info()['cluster_other_id'])
+    wait_for(lambda: meet() and [call(s, 'ACL', 'USERS') for s in both], [[b'default', b'of1', b'of2']] * 2)
+
+
+@suite.test
+def a_deleted_user_that_a_file_has_named_is_remembered(t):
+    with Cluster(t, 2, SHARED, prepare=config_file()) as cluster:
+        first, second = servers = cluster.nodes.values()
+        create(first, 'written')
+        cluster.settle()
+        cluster.rewrite(2)
+        create(first, 'lease')
+        call(first, 'ACL', 'DELUSER', 'written', 'lease')
+        wait_forgotten(servers, b'lease')
+        lines = pathlib.Path(second.config).read_text().splitlines(True)
+        pathlib.Path(first.config).write_text(''.join(line for line in lines if line.startswith('user ')) +
+                                              'user lease on >filed\n')
+        cluster.restart()
+        wait_login(cluster, 'lease', 'filed')
+        equal(admitting(cluster, 'written', 'word'), set())
 
 
 @suite.test

@@ -76,6 +76,28 @@ def a_factor_and_patterns_that_are_edited_with_the_upgrade_count(t):
 
 
 @suite.test
+def deleted_users_are_forgotten_once_all_are_upgraded_and_the_cluster_can_go_back(t):
+    def remembering():
+        return [b'lease' in pathlib.Path(s.dir, 'weft-data', 'settings').read_bytes() for s in cluster.nodes.values()]
+    old = released_server(LAST)
+    with Cluster(t, 2, [*SHARED, '--appendonly', 'yes'], binary=old) as cluster:
+        replace(cluster.nodes[1], t.options.server)
+        for words in ('SETUSER', 'app', 'on', '>word'), ('SETUSER', 'lease', 'on', '>word'), ('DELUSER', 'lease'):
+            cluster.call(1, 'ACL', *words)
+        cluster.settle()
+        cluster.call(2, 'ACL', 'SETUSER', 'app', '>second')
+        wait_login(cluster, 'app', 'second')
+        equal(remembering(), [True, True])
+        replace(cluster.nodes[2], t.options.server)
+        wait_for(remembering, [False, False])
+        for probe, binary in enumerate((old, t.options.server)):
+            for node, s in cluster.nodes.items():
+                replace(s, binary)
+                pass_on(cluster, node, 2 * probe + node)
+            equal([cluster.call(node, 'ACL', 'USERS') for node in cluster.nodes], [[b'app', b'default']] * 2)
+
+
+@suite.test
 def an_edit_counts_beside_the_stored_settings_of_0_3_0(t):
     with stored.restarted(t, 2, '0.3.0/settings', [*history.SETTINGS_ARGS, '--save', ''],
                           each=lambda node: ['--maxmemory', '300mb'] if node == 2 else []) as cluster:
@@ -96,10 +118,12 @@ def an_edited_requirepass_counts_beside_settings_without_readings(t):
     with Cluster(t, 2, SHARED, prepare=config_file()) as cluster:
         cluster.call(1, 'CONFIG', 'SET', 'requirepass', 'first')
         wait_login(cluster, 'default', 'wrong', ())
+        digest = b'\1' * 8      # of the configured user: any that differs from that of the edited one
         for s in cluster.nodes.values():
             end(s)
             path = pathlib.Path(s.dir, 'weft-data', 'settings')
-            data = b'\1' + b''.join(entry for kind, entry in formats.settings_entries(path) if kind in b'uc')
+            data = b'\1' + b''.join(entry[:-16] + digest * 2 for kind, entry in formats.settings_entries(path)
+                                    if kind in b'uc')
             path.write_bytes(data + crc32c(data).to_bytes(4, 'little'))
         pathlib.Path(cluster.nodes[2].config).write_text('requirepass second\n')
         at_once(lambda s: s.start(), cluster.nodes.values())

@@ -127,12 +127,14 @@ void home_settings_changed(struct home_shard *own)
 
 /* The configured value counts only for a cluster that has none, or has been restored: all its members are
  * then new. An edit comes as a request, so a node that has been a member before repeats the last
- * agreement. */
+ * agreement. So does one whose configuration says nothing. */
 struct slice home_settings_proposal(const struct home_shard *own)
 {
     const struct home_view *view = &own->shared->view;
     const struct home_settings *settings = &moves_of(own)->settings;
-    const bool repeats = settings->written.term && atomic_load(&view->is_returning);
+    const struct config *config = shard_config(own->shard);
+    const bool is_given = config_is_given(config, "cluster-home-keys") || config_is_given(config, "topology");
+    const bool repeats = settings->written.term && (atomic_load(&view->is_returning) || !is_given);
     return repeats ? home_text_slice(&settings->agreed) : home_view_configured(view);
 }
 
