@@ -39,6 +39,8 @@ struct machine {
     int64_t launched_us;
     bool has_served, cannot_store; /* in this life */
     bool knows_files;              /* its disk has what its last start has read */
+    bool omits[SUBJECTS];          /* this start lacks the directive; the line of `default` */
+    bool was_restricted;           /* it has served with that line in force, and has kept its disk since */
 };
 
 struct edits {
@@ -57,7 +59,7 @@ struct edits {
     uint64_t strangers;     /* have left or joined since the last contact */
     int64_t clock_zero_us;
     bool has_wrong_clock;
-    char options[96];
+    char options[160];
 };
 
 static struct edits *edits_of(const struct run *run)
@@ -75,6 +77,12 @@ static bool admits_value(const struct process *process, int value)
     char password[16];
     snprintf(password, sizeof password, "f%d", value);
     return admits(process, password);
+}
+
+/* The clients of the simulator do not log in, so the line of `default` withholds a command instead. */
+static bool is_restricted(const struct process *process)
+{
+    return !acl_default(process->node->acl)->may_everything;
 }
 
 /* ---- intents ---- */
@@ -126,7 +134,7 @@ static void lose_disk(const struct process *process)
     for (enum subject subject = 0; subject < SUBJECTS; subject++)
         lose_holder(&edits->courses[subject], process, false);
     edits->first_holders &= ~process_bit(process);
-    edits->machines[process->index].knows_files = false;
+    edits->machines[process->index].knows_files = edits->machines[process->index].was_restricted = false;
     if (edits->open && edits->open_on == process) edits->open_is_noticed = false;
 }
 
@@ -200,7 +208,15 @@ static bool has_ended_start(const struct process *process)
 static void on_tick(struct run *run)
 {
     struct edits *edits = edits_of(run);
-    FOR_RUNNING(process, run) edits->machines[process->index].has_served |= has_ended_start(process);
+    FOR_RUNNING(process, run) {
+        struct machine *machine = &edits->machines[process->index];
+        machine->has_served |= has_ended_start(process);
+        machine->was_restricted |= machine->has_served && !machine->cannot_store && is_restricted(process) &&
+                                   !machine->omits[PASSWORD] && !settings_are_pending(process->node->shards[0]) &&
+                                   run_now_us(run) - machine->launched_us > CONTACT_US;
+        if (machine->was_restricted && !is_restricted(process))
+            run_abort(run, ORACLE_INTENT, "a missing line has opened the user `default` of node %d", process->id);
+    }
     if (edits->open && edits->open->kind == EDIT) {
         const bool has_served = edits->open_on->up && edits->machines[edits->open_on->index].has_served;
         if (has_served || process_is_gone(edits->open_on))
@@ -258,15 +274,29 @@ static int draw_version(struct run *run, const struct course *course, int64_t si
     return chosen;
 }
 
+/* One node at a time lacks the line of `default`, so that a new disk has a member to take it from. */
+static bool may_omit(const struct process *process, enum subject subject)
+{
+    const struct machine *machines = edits_of(process->run)->machines;
+    if (subject == DIRECTIVE) return machines[process->index].knows_files;
+    FOR_PROCESSES(other, process->run) {
+        if (other != process && machines[other->index].omits[PASSWORD]) return false;
+    }
+    return true;
+}
+
 static void mount(const struct process *process, enum subject subject)
 {
     struct run *run = process->run;
     struct edits *edits = edits_of(run);
     struct course *course = &edits->courses[subject];
-    const struct machine *machine = &edits->machines[process->index];
+    struct machine *machine = &edits->machines[process->index];
     const int action = draw_between(&run->workload, 0, 5);
     const int version = draw_version(run, course, machine->launched_us);
     int value = course->mounted[process->index];
+    machine->omits[subject] = run->has_load && action == 5 && may_omit(process, subject);
+    if (machine->omits[subject])
+        run_note(run, "  node %d lacks %s", process->id, subject == DIRECTIVE ? "the directive" : "`default`");
     if (!run->has_load || !has_room(edits) || (edits->open && edits->open_on == process)) return;
     if (action < 3 && version >= 0) {
         value = course->intents[version].value;
@@ -288,11 +318,15 @@ const char *edits_mount_files(const struct process *process)
     const enum subject first = draw_between(&process->run->workload, 0, SUBJECTS - 1);
     if (machine->cannot_store) lose_disk(process);
     for (int i = 0; i < SUBJECTS; i++) mount(process, (first + i) % SUBJECTS);
-    *machine = (struct machine){.launched_us = run_now_us(process->run)};
-    edits->changed_us = machine->launched_us;
-    snprintf(edits->options, sizeof edits->options, "--slowlog-max-len %d --user filed on >kept >f%d",
-             FIRST_VALUE + edits->courses[DIRECTIVE].mounted[process->index],
-             edits->courses[PASSWORD].mounted[process->index]);
+    machine->has_served = machine->cannot_store = machine->knows_files = false;
+    edits->changed_us = machine->launched_us = run_now_us(process->run);
+    char directive[32] = "";
+    if (!machine->omits[DIRECTIVE])
+        snprintf(directive, sizeof directive, "--slowlog-max-len %d",
+                 FIRST_VALUE + edits->courses[DIRECTIVE].mounted[process->index]);
+    snprintf(edits->options, sizeof edits->options, "%s --user filed on >kept >f%d %s", directive,
+             edits->courses[PASSWORD].mounted[process->index],
+             machine->omits[PASSWORD] ? "" : "--user default on nopass ~* &* +@all -lolwut");
     return edits->options;
 }
 
@@ -383,6 +417,8 @@ static void at_rest(struct run *run)
         run->result.counts.checked[ORACLE_INTENT]++;
         for (int ms = 0; ms < CONTACT_US / 1000 && !holds_on(process, running, what, sizeof what); ms += 20)
             run_wait(run, 20);
+        if (!is_restricted(process) && running != process_bit(process))
+            run_fail(run, ORACLE_INTENT, NULL, "node %d has not taken the members' user `default`", process->id);
         if (admits(process, "kept"))
             run_fail(run, ORACLE_INTENT, NULL, "node %d admits the revoked password of its files",
                      process->id);

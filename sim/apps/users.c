@@ -1,19 +1,25 @@
 /* Shared users and settings: an administrator on each node creates, edits and deletes a few users, revokes their
- * passwords, and sets a directive. Each password is used once.
+ * passwords, and sets a directive. Each password is used once. They also make and delete *leases*: users whose
+ * names are used once.
  *
  * The oracle `login`, at rest:
  *  - all nodes have the same users, and the same value of the directive;
  *  - no node admits a password that was revoked, by itself or with its user;
- *  - a new password is admitted by all. */
+ *  - a new password is admitted by all;
+ *  - no node has a deleted lease, nor an entry of one while all members run.
+ * At any time, a running node loses a lease only if someone has tried to delete it. */
 #include "sim/nemesis/nemesis.h"
 
 #include <stdio.h>
 
+#include "cluster/cluster.h"
+#include "cluster/settings/settings.h"
 #include "crdt/lattice/codec.h"
 #include "shard/control.h"
 
 #define USERS     3
 #define PASSWORDS 512 /* the first is configured */
+#define LEASES    512
 #define SPREAD_MS 2000
 
 static const char *const names[USERS] = {"configured", "ada", "bob"};
@@ -22,19 +28,27 @@ struct password {
     int user;
     struct process *revoker; /* the last that has acknowledged a revocation; or NULL */
     uint32_t revoker_life;
-    bool is_lost; /* the revoker could not store that */
+    bool is_lost; /* the revoker has no persistence, and could not store that */
+};
+
+struct lease {
+    struct password password; /* without a user */
+    bool may_be_deleted;
+    uint64_t holders; /* by index: the processes that have had it since their launch */
 };
 
 struct admin {
     struct app app;
     bool revokes[PASSWORDS]; /* its command does, if it succeeds */
+    struct lease *deletes;   /* likewise; or NULL */
     bool cannot_store;
 };
 
 struct users {
     struct admin admins[RUN_NODES_MAX];
     struct password passwords[PASSWORDS];
-    int count;
+    struct lease leases[LEASES];
+    int count, lease_count;
 };
 
 static struct users *users_of(const struct run *run)
@@ -50,17 +64,34 @@ static bool admits(const struct acl *acl, const struct users *users, int passwor
     return acl_authenticate(acl, (struct slice){name, strlen(name)}, (struct slice){text, (size_t)len});
 }
 
+static struct slice name_lease(int number, char name[16])
+{
+    return (struct slice){name, (size_t)snprintf(name, 16, "lease%d", number)};
+}
+
+static bool has_lease(const struct process *process, int number)
+{
+    char name[16];
+    return acl_find(process->node->acl, name_lease(number, name));
+}
+
 /* ---- commands ---- */
+
+static void note_revocation(struct password *password, const struct admin *admin)
+{
+    struct process *revoker = admin->app.process;
+    *password = (struct password){password->user, revoker, revoker->life,
+                                  admin->cannot_store && !process_stores(revoker)};
+}
 
 static void hear(struct app *app, const struct answer *answer)
 {
     const struct admin *admin = OWNER_OF(app, struct admin, app);
     struct users *users = users_of(app->process->run);
-    for (int i = 0; answer && !answer->is_error && i <= users->count; i++) {
-        if (!admin->revokes[i]) continue;
-        users->passwords[i] = (struct password){users->passwords[i].user, app->process, app->process->life,
-                                                admin->cannot_store};
-    }
+    if (!answer || answer->is_error) return;
+    for (int i = 0; i <= users->count; i++)
+        if (admin->revokes[i]) note_revocation(&users->passwords[i], admin);
+    if (admin->deletes) note_revocation(&admin->deletes->password, admin);
 }
 
 static void add_password(struct users *users, struct app *app, int user)
@@ -86,17 +117,51 @@ static void revoke(struct run *run, struct admin *admin, int user, bool deletes)
     app_say(&admin->app, "ACL SETUSER %s <p%d", names[user], last);
 }
 
+/* Deletes a lease that the node has, or else makes one. */
+static void change_lease(struct run *run, struct admin *admin)
+{
+    struct users *users = users_of(run);
+    const int number = users->lease_count - draw_between(&run->workload, 1, 8);
+    if (number >= 0 && has_lease(admin->app.process, number)) {
+        admin->deletes = &users->leases[number];
+        admin->deletes->may_be_deleted = true;
+        app_say(&admin->app, "ACL DELUSER lease%d", number);
+    } else if (users->lease_count < LEASES) {
+        app_say(&admin->app, "ACL SETUSER lease%d on >p", users->lease_count++);
+    }
+}
+
+static void check_leases_stay(struct run *run)
+{
+    struct users *users = users_of(run);
+    FOR_RUNNING(process, run) {
+        const uint64_t bit = UINT64_C(1) << process->index;
+        for (int i = 0; i < users->lease_count; i++) {
+            struct lease *lease = &users->leases[i];
+            if (lease->may_be_deleted) continue;
+            const bool is_there = has_lease(process, i);
+            if (lease->holders & bit && !is_there)
+                run_fail(run, ORACLE_LOGIN, NULL, "node %d has lost lease%d, which nobody has deleted", process->id, i);
+            lease->holders = is_there ? lease->holders | bit : lease->holders & ~bit;
+        }
+    }
+}
+
 static void on_tick(struct run *run)
 {
     struct users *users = users_of(run);
-    if (!run->has_load || !draw_one_in(&run->workload, 8)) return;
+    check_leases_stay(run);
+    if (!run->has_load || !draw_one_in(&run->workload, 6)) return;
     struct process *process = apps_draw_node(run);
     struct admin *admin = &users->admins[process->index];
     const int user = draw_between(&run->workload, 0, USERS - 1);
-    const int action = draw_between(&run->workload, 0, 11);
+    const int action = draw_between(&run->workload, 0, 15);
     if (!app_open(&admin->app, process, hear)) return;
     memset(admin->revokes, 0, sizeof admin->revokes);
-    if (action < 4 && users->count < PASSWORDS / 2)
+    admin->deletes = NULL;
+    if (action > 11)
+        change_lease(run, admin);
+    else if (action < 4 && users->count < PASSWORDS / 2)
         add_password(users, &admin->app, user);
     else if (action < 7)
         app_say(&admin->app, "ACL SETUSER %s resetkeys ~k%d", names[user], process->id);
@@ -114,7 +179,9 @@ static void on_log(struct process *process, const char *line)
 
 static void on_launch(struct process *process, struct node_host *host)
 {
-    users_of(process->run)->admins[process->index].cannot_store = false;
+    struct users *users = users_of(process->run);
+    users->admins[process->index].cannot_store = false;
+    for (int i = 0; i < users->lease_count; i++) users->leases[i].holders &= ~(UINT64_C(1) << process->index);
 }
 
 /* ---- the oracle ---- */
@@ -143,6 +210,10 @@ static const struct process *find_odd(struct run *run)
             const struct shard *shard = process->node->shards[i];
             if (!first) first = shard;
             if (shard_config(shard)->acllog_max_len != shard_config(first)->acllog_max_len) return process;
+            for (int lease = 0; lease < users_of(run)->lease_count; lease++) {
+                char name[16];
+                if (!acl_find(shard_acl(first), name_lease(lease, name)) != !has_lease(process, lease)) return process;
+            }
             for (int user = 0; user < USERS; user++)
                 if (!have_same_user(users_of(run), shard_acl(first), shard_acl(shard), user)) return process;
         }
@@ -161,28 +232,66 @@ static void await_agreement(struct run *run)
     run->result.counts.checked[ORACLE_LOGIN]++;
 }
 
-static void check_revoked(struct run *run, const struct process *process, int number)
+/* For a login that works although it was revoked. */
+static void fail_unless_lost(struct run *run, const struct process *process, struct password *password,
+                             const char *login, int number)
 {
-    struct password *password = &users_of(run)->passwords[number];
     const struct process *revoker = password->revoker;
-    run->result.counts.checked[ORACLE_LOGIN]++;
-    if (!admits(process->node->acl, users_of(run), number)) return;
     const bool is_lost = process_is_gone(revoker) || revoker->wiped_life >= password->revoker_life ||
                          (password->is_lost && revoker->life != password->revoker_life);
     if (!run_exempts(run, EXEMPT_REVOCATION_LOST, is_lost))
-        run_fail(run, ORACLE_LOGIN, NULL, "node %d admits %s with p%d, which node %d has revoked",
-                 process->id, names[password->user], number, revoker->id);
+        run_fail(run, ORACLE_LOGIN, NULL, "node %d admits %s%d, which node %d has revoked", process->id, login,
+                 number, revoker->id);
     password->revoker = NULL;
+}
+
+static void check_revoked(struct run *run, const struct process *process)
+{
+    struct users *users = users_of(run);
+    for (int i = 0; i <= users->count; i++) {
+        run->result.counts.checked[ORACLE_LOGIN] += users->passwords[i].revoker != NULL;
+        if (users->passwords[i].revoker && admits(process->node->acl, users, i))
+            fail_unless_lost(run, process, &users->passwords[i], "the password p", i);
+    }
+    for (int i = 0; i < users->lease_count; i++)
+        if (users->leases[i].password.revoker && has_lease(process, i))
+            fail_unless_lost(run, process, &users->leases[i].password, "the user lease", i);
+}
+
+/* -1: the node has no entry of a lease that does not exist. */
+static int find_remembered_lease(const struct process *process)
+{
+    char name[16];
+    for (int i = 0; i < users_of(process->run)->lease_count; i++)
+        if (!has_lease(process, i) && settings_has_user(process->node->shards[0], name_lease(i, name))) return i;
+    return -1;
+}
+
+static bool misses_member(const struct process *process)
+{
+    uint64_t running = 0;
+    FOR_RUNNING(other, process->run) running |= process_bit(other);
+    for (unsigned node = 1; node < ORIGIN_NODES; node++)
+        if (cluster_has_member(process->node->cluster, node) && !(running & node_id_bit(node))) return true;
+    return false;
+}
+
+static void check_bounded(struct run *run, const struct process *process)
+{
+    int lease;
+    for (int ms = 0; !misses_member(process) && (lease = find_remembered_lease(process)) >= 0; ms += 20) {
+        if (ms > SPREAD_MS)
+            run_abort(run, ORACLE_LOGIN, "node %d does not forget the deleted lease%d", process->id, lease);
+        run_wait(run, 20);
+    }
 }
 
 static void at_rest(struct run *run)
 {
     struct users *users = users_of(run);
     await_agreement(run);
-    FOR_RUNNING(process, run) {
-        for (int i = 0; i <= users->count; i++)
-            if (users->passwords[i].revoker) check_revoked(run, process, i);
-    }
+    FOR_RUNNING(process, run) check_revoked(run, process);
+    FOR_RUNNING(process, run) check_bounded(run, process);
     users->passwords[++users->count].user = 1;
     app_demand(apps_draw_node(run), "ACL SETUSER %s on >p%d", names[1], users->count);
     await_agreement(run);
