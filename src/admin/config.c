@@ -329,7 +329,7 @@ void cmd_config_set(struct command_context *ctx)
         return;
     }
     if (parts[0].numbers[PART_SNAPSHOT])
-        persist_await_snapshot(ctx->session, (uint32_t)parts[0].numbers[PART_SNAPSHOT], true);
+        holds_add(&ctx->session->holds, HOLD_NEEDED_SNAPSHOT)->index = (uint32_t)parts[0].numbers[PART_SNAPSHOT];
     users_refresh(shard);         /* requirepass */
     client_eviction_go_on(shard); /* all have weighed theirs by now */
     if (parts[0].numbers[PART_TLS_FAILED])

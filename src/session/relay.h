@@ -1,7 +1,7 @@
 /* What the shard's core knows of a session whose commands run on several nodes (cluster/forward/forward.h).
  *
  * The service that forwards attaches this to a session, as the first member of its own state. It moves
- * between shards with the session, but not while the session has SESSION_OWED or SESSION_PARKED. */
+ * between shards with the session, but not while the session has HOLD_FORWARDED or SESSION_PARKED. */
 #ifndef WEFT_SESSION_RELAY_H
 #define WEFT_SESSION_RELAY_H
 
@@ -22,7 +22,7 @@ struct relay_calls {
     void (*unblock)(struct session *session, bool with_error); /* CLIENT UNBLOCK, while `is_blocked` */
     void (*interrupt)(struct session *session); /* SESSION_PARKED, and it has just been dismissed */
     void (*depart)(struct session *session);    /* its client has closed its side of the connection */
-    void (*drain)(struct session *session);     /* SESSION_OWED: all that may be sent has gone */
+    void (*drain)(struct session *session);     /* HOLD_FORWARDED: all that may be sent has gone */
     /* Its blocked pop could be served (shard/offers.h). It must only take note: locks may be held. */
     void (*offer)(struct session *session);
     void (*end)(struct session *session); /* the session is destroyed next */
@@ -43,16 +43,9 @@ struct relay_answers {
     struct buffer lines; /* of CLIENT LIST; or the holders' replies to a search */
 };
 
-/* The entry of this node's copy of the home log that has to be committed before a reply is sent. */
-struct replica_shown {
-    uint64_t generation; /* as in struct home_replica */
-    uint64_t index;      /* 0: none */
-};
-
 struct session_relay {
     const struct relay_calls *calls;
     uint64_t request_bytes, reply_bytes; /* held for the session */
-    size_t held_at;                      /* SESSION_OWED: so many bytes of `out` may be sent */
     struct buffer dots;                  /* SESSION_PROXY: of struct relay_dot, for its request */
     struct relay_answers answers;
     /* Monotonic, or 0: the command has blocked before it was restarted, and its timeout ends then. */
@@ -60,9 +53,7 @@ struct session_relay {
     /* SESSION_PROXY, or NULL: a blocked pop needs offers. The flag says that its node does not answer
      * them. */
     const _Atomic bool *is_silent;
-    struct replica_shown replica_shown;
     uint64_t replica_generation; /* its command reads this one of the node's copy; 0: it does not */
-    bool holds_replies;          /* its output has to pass service.check_reply */
     bool is_part;                /* SESSION_PROXY: its command is one holder's part of another node's */
     bool is_restarted;           /* by wait_restart() */
     bool is_blocked;             /* its parked command blocks on the other node */

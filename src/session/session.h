@@ -26,6 +26,7 @@
 #include "base/bitmap.h"
 #include "session/counts.h"
 #include "session/fieldsets.h"
+#include "session/holds.h"
 #include "session/tracking.h"
 #include "session/waits.h"
 
@@ -59,7 +60,6 @@ enum session_flag : uint64_t {
     SESSION_TRACED = 1ULL << 26,    /* `trace_parent` is for its next command */
     SESSION_DISMISSED = 1ULL << 27, /* it begins no more commands (shard/clients/dismissal.c) */
     SESSION_PROXY = 1ULL << 28,  /* has no socket: it runs commands for a client of another node (relay.h) */
-    SESSION_OWED = 1ULL << 29,   /* its output is held until other nodes' replies have been inserted */
     SESSION_PARKED = 1ULL << 30, /* the command at the head of its input runs on another node */
     SESSION_PINNED = 1ULL << 31, /* it stays on shard 0, and takes no fast path */
 };
@@ -124,11 +124,6 @@ struct session_watch {
     uint64_t hash, token;
     struct partition *partition;
     uint8_t db;
-};
-
-/* The entry of the home log that has to be committed before a reply is sent. Term 0: none. */
-struct home_shown {
-    uint64_t term, index;
 };
 
 /* What it listens to (shard/pubsub/topic.h). */
@@ -213,14 +208,11 @@ struct session {
     int64_t sending_since_us;                         /* monotonic: `sending` was handed to io then */
     int64_t over_soft_limit_since_us;
     int64_t dismissed_us; /* monotonic; with SESSION_DISMISSED */
-    uint64_t shown;       /* the newest epoch of the log that its output shows, while answers wait for that */
-    struct home_shown home_shown;
-    uint64_t home_written;     /* the index of the entry with its last change of home keys; 0: none */
-    bool spares_home;          /* its FLUSHALL is a part of one that reaches the home by another way */
-    uint32_t awaited_snapshot; /* its output waits for this one (persist/shard/persist.h); 0: none */
-    bool needs_snapshot;       /* ... and is never sent if that fails */
-    uint64_t logged; /* the WAL's epoch of its last change; UINT64_MAX: another client has made it */
-    uint64_t told;   /* the epoch of its last change, for other nodes (peers.h) */
+    struct holds holds;
+    uint64_t home_written; /* the index of the entry with its last change of home keys; 0: none */
+    bool spares_home;      /* its FLUSHALL is a part of one that reaches the home by another way */
+    uint64_t logged;       /* the WAL's epoch of its last change; UINT64_MAX: another client has made it */
+    uint64_t told;         /* the epoch of its last change, for other nodes (peers.h) */
     bool out_has_report, sends_report; /* a long `out`, `sending` has a reply that the telemetry actor made */
     /* transaction */
     struct session_multi multi;

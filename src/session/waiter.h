@@ -65,7 +65,7 @@ struct waiter {
     struct command_wait wants;
     struct waiter_offer offer;
     struct reply reply;
-    struct home_shown home_shown; /* by the reply */
+    struct watermark home_shown;  /* by the reply */
     int64_t took_us;              /* to serve it */
     uint64_t bytes;               /* of memory, without the reply */
     struct bitmap256 partitions;  /* of its places, and `pinned` */

@@ -21,7 +21,7 @@ enum session_block session_wait(const struct session *session)
         if (session->scatter) return SESSION_WAITS_SCATTER;
         return session_is_preparing(session) ? SESSION_WAITS_TURN : SESSION_WAITS_SCRIPT;
     }
-    if (session->flags & SESSION_OWED) return SESSION_WAITS_FORWARD;
+    if (holds_have(&session->holds, HOLD_FORWARDED)) return SESSION_WAITS_FORWARD;
     return session->flags & SESSION_OUTPUT && session->way.held_us ? SESSION_WAITS_COMMIT : SESSION_RUNNING;
 }
 

@@ -63,7 +63,7 @@ static bool meets_condition(struct shard *shard, struct session *session,
     if (detour_is_paused(shard, session) || detour_keeps_expired(shard, session))
         shard->env.expired_stay = true;
     const bool holds = exec_condition_holds(&ctx, condition, error);
-    home_access_end(&ctx, &access, &session->home_shown);
+    home_access_end(&ctx, &access, holds_add(&session->holds, HOLD_COMMIT));
     return holds;
 }
 

@@ -189,15 +189,14 @@ static bool read_needs_commit(const struct command_context *ctx)
     return false;
 }
 
-static void hold_replica_reply(const struct command_context *ctx, struct session_relay *relay)
+static void hold_replica_reply(const struct command_context *ctx)
 {
     const struct home_replica *replica = &home_store_in(ctx->partitions)->replica;
-    struct replica_shown *shown = &relay->replica_shown;
     const uint64_t index = shown_replica_index(ctx);
     if (LIKELY(index <= atomic_load(&replica->committed))) return;
-    if (!shown->index) shown->generation = relay->replica_generation;
+    struct watermark *shown = holds_add(&ctx->session->holds, HOLD_REPLICA_COMMIT);
+    if (!shown->index) shown->term = ctx->session->relay->replica_generation;
     if (index > shown->index) shown->index = index;
-    relay->holds_replies = true;
 }
 
 const char *home_access_begin(struct command_context *ctx, const struct session *session,
@@ -217,7 +216,7 @@ const char *home_access_begin(struct command_context *ctx, const struct session 
     if (!access->is_open) return NULL;
     access->is_replica_read = session && session->relay && session->relay->replica_generation;
     if (access->is_replica_read)
-        hold_replica_reply(ctx, session->relay);
+        hold_replica_reply(ctx);
     else if (use & HOME_MOVING || !has_writable_siblings(ctx, session))
         return refusal(ctx, use);
     if (read_needs_commit(ctx)) return HOME_CANNOT_COMMIT;
@@ -231,7 +230,7 @@ const char *home_access_begin(struct command_context *ctx, const struct session 
     return NULL;
 }
 
-void home_access_end(struct command_context *ctx, const struct home_access *access, struct home_shown *shown)
+void home_access_end(struct command_context *ctx, const struct home_access *access, struct watermark *shown)
 {
     if (!access->is_open) return;
     const struct home_store *store = home_store_in(ctx->partitions);
@@ -242,29 +241,29 @@ void home_access_end(struct command_context *ctx, const struct home_access *acce
     ctx->uses_home = false;
     if (!ctx->waits && !access->is_replica_read)
         home_shown_raise(store, shown,
-                         (struct home_shown){atomic_load(&store->newest_term), shown_home_index(ctx)});
+                         (struct watermark){atomic_load(&store->newest_term), shown_home_index(ctx)});
 }
 
-bool home_past_term_holds(const struct home_store *store, struct home_shown shown)
+bool home_past_term_holds(const struct home_store *store, struct watermark shown)
 {
     return shown.term > atomic_load(&store->failed_term) && shown.index != UINT64_MAX;
 }
 
-struct home_shown home_shown_by_now(struct partition *const *partitions, struct home_shown shown)
+struct watermark home_shown_by_now(struct partition *const *partitions, struct watermark shown)
 {
     /* The index of a later term does no harm: a past term is judged as a whole. */
     if (shown.term) shown.index = atomic_load(&home_store_in(partitions)->newest_index);
     return shown;
 }
 
-void home_shown_raise(const struct home_store *store, struct home_shown *shown, struct home_shown more)
+void home_shown_raise(const struct home_store *store, struct watermark *shown, struct watermark more)
 {
     DCHECK(more.term);
     if (LIKELY(!shown->term || shown->term == more.term)) {
         if (!shown->term || more.index > shown->index) *shown = more;
         return;
     }
-    const struct home_shown older = shown->term < more.term ? *shown : more;
+    const struct watermark older = shown->term < more.term ? *shown : more;
     if (more.term > shown->term) *shown = more;
     if (!home_past_term_holds(store, older)) shown->index = UINT64_MAX;
 }

@@ -2,7 +2,7 @@
  *
  * Routing brings a command to the home (cluster/forward/). Since the home can change until the command has
  * its locks, it is checked again there, and routed anew. A reply that shows home keys waits until that state
- * is committed: see session.home_shown. */
+ * is committed: see HOLD_COMMIT. */
 #ifndef WEFT_SHARD_HOME_ACCESS_H
 #define WEFT_SHARD_HOME_ACCESS_H
 
@@ -81,12 +81,12 @@ struct home_access {
  * home_access_end() follows, which raises *shown to what the reply shows. `session` may be NULL. */
 const char *home_access_begin(struct command_context *ctx, const struct session *session,
                               struct home_access *access);
-void home_access_end(struct command_context *ctx, const struct home_access *access, struct home_shown *shown);
+void home_access_end(struct command_context *ctx, const struct home_access *access, struct watermark *shown);
 /* May a reply be sent that shows a term of this node, which has opened another one since? */
-bool home_past_term_holds(const struct home_store *store, struct home_shown shown);
+bool home_past_term_holds(const struct home_store *store, struct watermark shown);
 /* An operation gets its entry when it ends. This covers the one that has served a blocked client. */
-struct home_shown home_shown_by_now(struct partition *const *partitions, struct home_shown shown);
+struct watermark home_shown_by_now(struct partition *const *partitions, struct watermark shown);
 /* Makes *shown cover `more` too, which may be of another term. */
-void home_shown_raise(const struct home_store *store, struct home_shown *shown, struct home_shown more);
+void home_shown_raise(const struct home_store *store, struct watermark *shown, struct watermark more);
 
 #endif

@@ -52,7 +52,7 @@ const char *hooks_refuse_flags(const struct shard *shard, uint64_t flags);
 const char *hooks_refuse_own_session(struct session *session, const struct command *command);
 bool hooks_keep_own_session(const struct session *session);
 bool hooks_may_evict(const struct shard *shard, const struct partition *partition);
-enum service_reply hooks_check_reply(struct shard *shard, struct session *session);
+enum hold_verdict hooks_judge_holds(struct shard *shard, struct session *session);
 void hooks_show_all(struct shard *shard, struct session *session); /* its reply may show any change */
 
 static inline void hooks_notice_activations(struct shard *shard)

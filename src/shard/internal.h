@@ -65,8 +65,8 @@ struct scatter {
 /* clang-format off */
 #define SHARD_ACTIVE_HOOKS(X)                                                                                \
     X(due_us) X(begin) X(complete) X(before_commands) X(after_commands) X(before_replies) X(background)      \
-    X(tick) X(end) X(adjust_clock_us) X(prefetch) X(reserve) X(may_evict) X(published) X(check_reply)        \
-    X(newest_epoch) X(defer_message)
+    X(tick) X(end) X(adjust_clock_us) X(prefetch) X(reserve) X(may_evict) X(published) X(newest_epoch)       \
+    X(defer_message)
 /* clang-format on */
 
 /* For each of them, the set of active services that have it (hooks.h). */
@@ -194,6 +194,7 @@ struct shard {
     uint8_t full_queues; /* a bit for each enum change_queue that stops clients */
     bool traces;         /* the request that runs is traced (trace.h) */
     struct shard_hooked hooked;
+    hold_judge *judges[HOLD_KINDS];
     uint16_t state_offsets[SERVICES_MAX]; /* from the end of this struct */
     struct service_slot {                 /* a cache for service_state() */
         const struct service *service;
@@ -204,7 +205,7 @@ struct shard {
     uint64_t shown;            /* SHARD_HOLDS_REPLIES: the newest epoch of the partitions unlocked so far */
     bool has_noted_read;       /* ... which the running request does not show (shown.h) */
     bool is_making_room;       /* it evicts before the running request */
-    struct session *held_back; /* sessions whose replies wait for check_reply, linked by output_next */
+    struct session *held_back; /* sessions whose replies wait for their holds, linked by output_next */
     /* backpressure.c, with `full_queues` */
     uint8_t overfull_queues; /* those that stop replication too */
     int64_t full_since_us;   /* monotonic */

@@ -51,6 +51,8 @@ void hooks_start(struct shard *shard)
         shard->service_slots[slot_of(service)] = (struct service_slot){service, hooks_state(shard, place)};
         state_at += whole_words(service->state_bytes);
         report_bytes += service->report_bytes;
+        for (enum hold_kind kind = 0; kind < HOLD_KINDS; kind++)
+            if (service->judges[kind]) shard->judges[kind] = service->judges[kind];
     }
     CHECK(report_bytes <= sizeof(struct service_reports));
     sinks_start(shard);
@@ -196,14 +198,19 @@ bool hooks_may_evict(const struct shard *shard, const struct partition *partitio
     return true;
 }
 
-enum service_reply hooks_check_reply(struct shard *shard, struct session *session)
+enum hold_verdict hooks_judge_holds(struct shard *shard, struct session *session)
 {
-    enum service_reply verdict = SERVICE_REPLY_GOES;
-    for (unsigned left = shard->hooked.check_reply; left && verdict != SERVICE_REPLY_IS_LOST;
+    struct holds *holds = &session->holds;
+    enum hold_verdict verdict = HOLD_PASSES;
+    /* A reply that one service has given up must not wait for another, whose disk may hang. */
+    for (unsigned left = holds->kinds & ~(1U << HOLD_FORWARDED); left && verdict != HOLD_FAILS;
          left &= left - 1) {
-        /* A reply that one service has given up must not wait for another, whose disk may hang. */
-        const enum service_reply next = hooks_first(shard, left)->check_reply(shard, session);
-        if (next != SERVICE_REPLY_GOES) verdict = next;
+        const enum hold_kind kind = (enum hold_kind)__builtin_ctz(left);
+        const enum hold_verdict next = shard->judges[kind](shard, session, holds->of[kind]);
+        if (next == HOLD_PASSES)
+            holds_remove(holds, kind);
+        else
+            verdict = next;
     }
     return verdict;
 }
@@ -212,7 +219,8 @@ void hooks_show_all(struct shard *shard, struct session *session)
 {
     if (LIKELY(!(shard->modes & SHARD_HOLDS_REPLIES))) return;
     CHECK(shard->hooked.newest_epoch);
-    session->shown = hooks_first(shard, shard->hooked.newest_epoch)->newest_epoch(shard);
+    holds_raise(&session->holds, HOLD_SYNC,
+                hooks_first(shard, shard->hooked.newest_epoch)->newest_epoch(shard));
 }
 
 /* ---- reports ---- */

@@ -27,12 +27,13 @@ struct tracking_message;
 
 enum service_forward { SERVICE_RUNS_HERE, SERVICE_FORWARD_WAITS, SERVICE_FORWARD_DONE };
 
-enum service_reply { SERVICE_REPLY_GOES, SERVICE_REPLY_WAITS, SERVICE_REPLY_IS_LOST };
+typedef enum hold_verdict hold_judge(struct shard *shard, struct session *session, struct watermark awaited);
 
 struct service {
     size_t state_bytes;             /* zeroed for each shard; see service_state() */
     size_t report_bytes;            /* see `report` */
     const struct change_sink *sink; /* sink.h */
+    hold_judge *judges[HOLD_KINDS]; /* of its own kinds of reply holds (session/holds.h) */
 
     /* ---- called whether the service is active or not ---- */
     void (*start)(struct shard *shard); /* before the shard's first iteration */
@@ -95,9 +96,6 @@ struct service {
     /* ctx is PUBLISH or SPUBLISH. True: the service has replied, and delivers the message later. */
     bool (*defer_message)(struct command_context *ctx, enum topic_kind kind);
     void (*published)(struct command_context *ctx, enum topic_kind kind); /* ... if none has done that */
-    /* In SHARD_HOLDS_REPLIES, or if the session awaits a snapshot, settings or other nodes. See
-     * service_retry_replies(). */
-    enum service_reply (*check_reply)(struct shard *shard, struct session *session);
     uint64_t (*newest_epoch)(const struct shard *shard); /* in SHARD_HOLDS_REPLIES: no change is newer */
 
     /* The error for all writes, a static string, or NULL. service_review_writes() asks it, active or not. */
@@ -134,7 +132,7 @@ enum shard_mode {
     SHARD_MIRRORS = 1 << 1,       /* another server decides which keys expire or are evicted */
     SHARD_IS_REPLICA = 1 << 2,    /* the role that HELLO reports */
     SHARD_INCOMPLETE = 1 << 3,    /* data is missing: blocked clients are not served */
-    SHARD_HOLDS_REPLIES = 1 << 4, /* session->shown is tracked, and replies pass check_reply */
+    SHARD_HOLDS_REPLIES = 1 << 4, /* replies get HOLD_SYNC for what they show (shown.h) */
     SHARD_SHARES_TIME = 1 << 5,   /* background work takes half of an iteration */
     SHARD_IS_WOKEN = 1 << 6,      /* a thread that is no shard calls node_knock() */
     SHARD_IS_HOME = 1 << 7,       /* commands on home keys are routed to this node */
@@ -146,9 +144,7 @@ void shard_set_mode(struct shard *shard, enum shard_mode mode, bool is_on);
 bool shard_has_mode(const struct shard *shard, enum shard_mode mode) __attribute__((pure));
 void shard_skip_expiry(struct shard *shard);              /* no active expiry in this iteration */
 void shard_set_time(struct shard *shard, int64_t now_us); /* the wall clock that commands see */
-/* Passes the replies that were held back through check_reply again. `are_lost`: close their clients instead,
- * except those that await a snapshot. */
-void service_retry_replies(struct shard *shard, bool are_lost);
+void service_retry_replies(struct shard *shard); /* their holds are judged again, in this iteration */
 
 /* ---- helpers for hooks ---- */
 

@@ -82,10 +82,10 @@ struct session *shown_to(const struct shard *shard)
 
 void shown_note_read(const struct command_context *ctx)
 {
-    struct positions shown = {.epoch = ctx->session->shown};
+    struct positions shown = {0};
     DCHECK(ctx->shard->modes & SHARD_HOLDS_REPLIES && !ctx->shard->has_noted_read);
     if (ctx->shard->dirty_sinks || !find_last_changes(ctx, &shown)) return;
     ctx->shard->has_noted_read = true;
     if (MUTANT(reads_answer_at_once)) return;
-    ctx->session->shown = shown.epoch;
+    holds_raise(&ctx->session->holds, HOLD_SYNC, shown.epoch);
 }

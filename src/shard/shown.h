@@ -24,7 +24,7 @@ bool shown_peek_home_key(const struct command_context *ctx, struct slice name, s
 struct session *shown_to(const struct shard *shard);
 
 /* In SHARD_HOLDS_REPLIES, after the handler of a client's request. For a plain read that has changed nothing,
- * raises session.shown and sets shard.has_noted_read. */
+ * raises HOLD_SYNC and sets shard.has_noted_read. */
 void shown_note_read(const struct command_context *ctx);
 
 #endif

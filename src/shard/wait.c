@@ -518,8 +518,10 @@ static void answer(struct shard *shard, struct session *session, const struct wa
         if (UNLIKELY(w->refused != ACL_ALLOWED)) users_note_refusal(shard, session, w);
         reply_raw(reply, w->reply.begin, reply_len(&w->reply));
         reply->failed |= w->reply.failed;
-        const struct home_shown shown = home_shown_by_now(shard->node->partitions, w->home_shown);
-        if (shown.term) home_shown_raise(home_store_in(shard->node->partitions), &session->home_shown, shown);
+        const struct watermark shown = home_shown_by_now(shard->node->partitions, w->home_shown);
+        if (shown.term)
+            home_shown_raise(home_store_in(shard->node->partitions), holds_add(&session->holds, HOLD_COMMIT),
+                             shown);
         if (w->command->flags & COMMAND_WRITE) session->logged = UINT64_MAX;
         if (shown.term && w->command->flags & COMMAND_WRITE) session->home_written = shown.index;
         if (!shown.term && w->command->flags & COMMAND_WRITE && !w->reply.errors)

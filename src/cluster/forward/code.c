@@ -20,7 +20,7 @@ void code_changed(struct shard *shard, enum source_kind kind, uint64_t id)
         return;
     }
     client->code = syncs_begin(own);
-    client->relay.holds_replies = true;
+    holds_add(&session->holds, HOLD_PEERS);
 }
 
 bool code_is_shared(struct forward_shard *own, struct forward_client *client)

@@ -122,7 +122,7 @@ void home_routes_follow(struct forward_shard *own, struct session *session)
     if (!own->home_keys) session->home_written = 0;
     /* A command that has blocked, or whose reply is off, has shown nothing that this change could undo. */
     const bool has_read = session->phase == SESSION_BEGUN || session->migration;
-    if (!has_read && !session_output_bytes(session)) session->home_shown = (struct home_shown){0};
+    if (!has_read && !session_output_bytes(session)) holds_remove(&session->holds, HOLD_COMMIT);
     if (session->waiter && has_moved(own, session)) positions_restart_wait(own, session);
     for (uint32_t i = 0; own->has_new_home_keys && i < session->watch_count; i++) {
         struct session_watch *watch = &session->watches[i];

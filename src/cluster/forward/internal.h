@@ -201,9 +201,9 @@ struct forward_round {
 };
 
 struct forward_sync {
-    uint64_t link, asked;     /* the last round that was sent to a node, and on which link */
-    uint64_t answered;        /* ... that it has answered, */
-    struct home_shown commit; /* ... and with what */
+    uint64_t link, asked;    /* the last round that was sent to a node, and on which link */
+    uint64_t answered;       /* ... that it has answered, */
+    struct watermark commit; /* ... and with what */
     uint64_t subscribers_version;
 };
 
@@ -282,7 +282,7 @@ struct forward_client {
     struct forward_round probe; /* its idle pop has lost a link, and is sent again after this round */
     /* listing.c and messages.c, for the command being routed */
     struct forward_round listing;
-    struct home_shown listed_commit; /* the home's answer; term 0: none yet */
+    struct watermark listed_commit; /* the home's answer; term 0: none yet */
     /* positions.c */
     struct buffer positions; /* of struct stream_id: where its XREAD began to wait; or empty */
     /* code.c */
@@ -572,14 +572,14 @@ enum listing_state { LISTING_MAY_RUN, LISTING_WAITS, LISTING_IS_BEHIND };
 enum listing_state listing_prepare(struct forward_shard *own, struct forward_client *client);
 /* Finds `listed_commit`. False: the home, which is in reach, has not said that yet. */
 bool listing_find_commit(struct forward_shard *own, struct forward_client *client);
-bool listing_has_applied(const struct home_shared *home, struct home_shown commit); /* on a follower */
+bool listing_has_applied(const struct home_shared *home, struct watermark commit); /* on a follower */
 bool listing_hides_home(const struct forward_shard *own); /* for command_context.hides_home */
 
 /* ---- replica_reads.c ---- */
 /* For a client that asks for a replica: the generation of the copy on which the command may run, or 0. */
 uint64_t replica_reads_find_copy(const struct forward_shard *own, const struct forward_client *client,
                                  const struct forward_call *call);
-enum service_reply replica_reads_check_reply(struct forward_shard *own, struct forward_client *client);
+hold_judge replica_reads_judge;
 
 /* ---- searches.c ---- */
 static inline bool searches_use_parts(const struct command *command)

@@ -19,7 +19,7 @@ bool listing_hides_home(const struct forward_shard *own)
 }
 
 /* An entry of an earlier term may have the same index, and never have been committed. */
-bool listing_has_applied(const struct home_shared *home, struct home_shown commit)
+bool listing_has_applied(const struct home_shared *home, struct watermark commit)
 {
     return atomic_load(&home->applied_term) >= commit.term && atomic_load(&home->applied) >= commit.index;
 }

@@ -187,7 +187,7 @@ static enum service_forward change_way(struct forward_shard *own, struct forward
 
 /* ---- subscriptions ---- */
 
-static bool has_shown_commit(const struct forward_shard *own, struct home_shown commit)
+static bool has_shown_commit(const struct forward_shard *own, struct watermark commit)
 {
     const struct home_shared *home = &own->cluster->home;
     return home_delivered_index(home) >= commit.index &&
@@ -227,7 +227,7 @@ void messages_subscriptions_changed(struct session *session)
     }
     client->subscriptions.version = counts_version(own->cluster->subscribers);
     client->subscriptions.changed_us = shard_monotonic_us(own->shard);
-    client->relay.holds_replies = true;
+    holds_add(&session->holds, HOLD_PEERS);
 }
 
 /* P3. */

@@ -48,23 +48,17 @@ static bool may_commit_soon(const struct forward_shard *own)
 }
 
 /* R1. The generation is read last, because a switch resets the commit. */
-static enum service_reply judge(const struct forward_shard *own, struct replica_shown shown)
+enum hold_verdict replica_reads_judge(struct shard *shard, struct session *session, struct watermark shown)
 {
+    struct forward_shard *own = forward_state(shard);
     const struct home_replica *replica = &own->cluster->home.store->replica;
+    home_await_commit(shard);
     const bool is_committed = atomic_load(&replica->committed) >= shown.index;
-    if (MUTANT(replica_answers_uncommitted)) return SERVICE_REPLY_GOES;
-    if (atomic_load(&replica->generation) != shown.generation) return SERVICE_REPLY_IS_LOST;
-    if (is_committed) return SERVICE_REPLY_GOES;
-    return may_commit_soon(own) ? SERVICE_REPLY_WAITS : SERVICE_REPLY_IS_LOST;
-}
-
-enum service_reply replica_reads_check_reply(struct forward_shard *own, struct forward_client *client)
-{
-    struct replica_shown *shown = &client->relay.replica_shown;
-    if (LIKELY(!shown->index)) return SERVICE_REPLY_GOES;
-    home_await_commit(own->shard);
-    const enum service_reply verdict = judge(own, *shown);
-    if (verdict == SERVICE_REPLY_GOES) *shown = (struct replica_shown){0};
-    if (verdict == SERVICE_REPLY_WAITS) forward_retry_in(own, FORWARD_LATER_US); /* for the time limit */
-    return verdict;
+    if (MUTANT(replica_answers_uncommitted)) return HOLD_PASSES;
+    if (atomic_load(&replica->generation) != shown.term) return HOLD_FAILS;
+    if (is_committed) return HOLD_PASSES;
+    if (!may_commit_soon(own)) return HOLD_FAILS;
+    own->holds_replies = true;
+    forward_retry_in(own, FORWARD_LATER_US); /* for the time limit */
+    return HOLD_WAITS;
 }

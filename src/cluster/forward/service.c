@@ -57,8 +57,9 @@ static bool is_needed(const struct forward_shard *own, const struct forward_clie
     const int64_t since_write_us = shard_monotonic_us(own->shard) - client->wrote_us;
     return own->is_partial || client->window || client->watch.node || client->has_lost_watch ||
            client->session->block || client->session->waiter || client->relay.is_restarted ||
-           client->relay.answers.were_asked || client->relay.holds_replies ||
-           client->relay.replica_generation ||
+           client->relay.answers.were_asked || client->relay.replica_generation ||
+           holds_have(&client->session->holds, HOLD_PEERS) ||
+           holds_have(&client->session->holds, HOLD_REPLICA_COMMIT) ||
            (client->stuck_last_us && shard_monotonic_us(own->shard) < client->stuck_last_us + SWEEP_US) ||
            (client->tracked_links && client->session->tracking_mode) ||
            (client->write_count && since_write_us < KEEP_WRITES_US) ||
@@ -93,7 +94,7 @@ static void retry(struct forward_shard *own)
     shard_wake_list(own->shard, &own->retrying);
     for (struct session *s = own->has_stalled ? shard_sessions(own->shard) : NULL; s; s = s->all_next)
         if (s->relay && forward_client_of(s)->proxy.is_stalled) shard_want_output(own->shard, s);
-    if (own->holds_replies) service_retry_replies(own->shard, false);
+    if (own->holds_replies) service_retry_replies(own->shard);
     own->has_stalled = own->holds_replies = false;
 }
 
@@ -287,7 +288,7 @@ static void subscriptions_changed(struct session *session)
         return;
     }
     client->events_version = version;
-    client->relay.holds_replies = true;
+    holds_add(&session->holds, HOLD_PEERS);
 }
 
 static bool has_event_sources(struct forward_shard *own, const struct forward_client *client)
@@ -297,18 +298,15 @@ static bool has_event_sources(struct forward_shard *own, const struct forward_cl
     return false;
 }
 
-static enum service_reply check_reply(struct shard *shard, struct session *session)
+static enum hold_verdict judge_peers(struct shard *shard, struct session *session, struct watermark unused)
 {
     struct forward_shard *own = forward_state(shard);
     struct forward_client *client = forward_client_of(session);
-    if (LIKELY(!client || !client->relay.holds_replies)) return SERVICE_REPLY_GOES;
-    const enum service_reply of_replica = replica_reads_check_reply(own, client);
-    if (of_replica == SERVICE_REPLY_IS_LOST) return of_replica;
-    client->relay.holds_replies = of_replica == SERVICE_REPLY_WAITS || !code_is_shared(own, client) ||
-                                  !messages_subscriptions_are_known(own, client) ||
-                                  !has_event_sources(own, client);
-    own->holds_replies |= client->relay.holds_replies;
-    return client->relay.holds_replies ? SERVICE_REPLY_WAITS : SERVICE_REPLY_GOES;
+    if (code_is_shared(own, client) && messages_subscriptions_are_known(own, client) &&
+        has_event_sources(own, client))
+        return HOLD_PASSES;
+    own->holds_replies = true;
+    return HOLD_WAITS;
 }
 
 static int64_t buffered_bytes(const struct node *node)
@@ -320,6 +318,7 @@ static int64_t buffered_bytes(const struct node *node)
 
 const struct service forwarding_service = {
     .state_bytes = sizeof(struct forward_shard),
+    .judges = {[HOLD_REPLICA_COMMIT] = replica_reads_judge, [HOLD_PEERS] = judge_peers},
     .start = start,
     .stop = stop,
     .buffered_bytes = buffered_bytes,
@@ -335,7 +334,6 @@ const struct service forwarding_service = {
     .after_commands = after_commands,
     .tick = tick,
     .end = end,
-    .check_reply = check_reply,
     .admits_local_keys = true,
     .forward = route_command,
 };

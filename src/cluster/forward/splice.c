@@ -281,7 +281,7 @@ static size_t fill_until(struct forward_shard *own, struct forward_client *clien
     splice.out = &session->out;
     splice.ends_client = false;
     splice.key_at = 0;
-    const size_t start = client->relay.held_at;
+    const size_t start = session->holds.of[HOLD_FORWARDED].index;
     const size_t len = reply_len(&session->out) - start;
     reply_clear(local);
     reply_append(local, &session->out, start, start + len);
@@ -299,7 +299,7 @@ static size_t fill_until(struct forward_shard *own, struct forward_client *clien
         if (hole->kind == HOLE_MGET) splice.key_at += hole->number;
         if (next > hole->offset) reply_append(&session->out, local, hole->offset, next);
     }
-    client->relay.held_at = reply_len(&session->out);
+    session->holds.of[HOLD_FORWARDED].index = reply_len(&session->out);
     if (stop < end && !local->failed) reply_append(&session->out, local, stop->offset, len);
     if (reply_len(local) > SCRATCH_KEPT || local->refs.count) reply_free(local);
     return splice.key_at;

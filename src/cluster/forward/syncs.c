@@ -72,7 +72,7 @@ void syncs_send(struct forward_shard *own)
 
 void syncs_answer(struct forward_shard *own, const struct forward_source *source)
 {
-    const struct home_shown commit = home_newest_commit(own->shard);
+    const struct watermark commit = home_newest_commit(own->shard);
     struct buffer *out = batch_add(own, LINK_REPLIES, source, REPLY_SYNC);
     if (!out) return;
     write_word(out, commit.term);
@@ -84,7 +84,7 @@ void syncs_answer(struct forward_shard *own, const struct forward_source *source
 void syncs_take_answer(struct forward_shard *own, const struct forward_source *source, struct reader *reader)
 {
     struct forward_sync *sync = &own->syncs[source->node];
-    struct home_shown commit;
+    struct watermark commit;
     commit.term = read_word(reader);
     commit.index = read_varint(reader);
     const uint64_t delivered = read_varint(reader);

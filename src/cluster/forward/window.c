@@ -84,7 +84,8 @@ static void destroy(struct forward_shard *own, struct forward_client *client)
     client->relay.request_bytes = client->relay.reply_bytes = 0;
     client->relay.is_blocked = client->relay.may_be_served = client->relay.awaits_reader = false;
     session_recount(client->session);
-    client->session->flags &= ~(SESSION_OWED | SESSION_PARKED);
+    client->session->flags &= ~SESSION_PARKED;
+    holds_remove(&client->session->holds, HOLD_FORWARDED);
 }
 
 static void continue_nodes(struct forward_shard *own, const struct forward_client *client, uint64_t nodes)
@@ -121,8 +122,9 @@ enum service_forward window_add(struct forward_client *client, struct forward_ho
     struct forward_window *window = client->window;
     DCHECK(!window->is_sealed && !(hole.nodes & ~window->nodes));
     DCHECK(!window->is_parked && !(parks && hole_count(window))); /* a parked command is alone */
-    if (!hole_count(window)) client->relay.held_at = reply_len(&session->out);
-    hole.offset = reply_len(&session->out) - client->relay.held_at;
+    if (!parks && !hole_count(window))
+        holds_add(&session->holds, HOLD_FORWARDED)->index = reply_len(&session->out);
+    hole.offset = parks ? 0 : reply_len(&session->out) - session->holds.of[HOLD_FORWARDED].index;
     if (MUTANT(forward_local_reply_first)) hole.offset = 0;
     hole.is_silent |= (session->flags & (SESSION_REPLY_OFF | SESSION_REPLY_SKIP)) != 0;
     buffer_append(&window->holes, &hole, sizeof hole);
@@ -136,8 +138,8 @@ enum service_forward window_add(struct forward_client *client, struct forward_ho
         return SERVICE_FORWARD_DONE;
     }
     window->is_parked = parks;
-    session->flags |= parks ? SESSION_PARKED : SESSION_OWED;
     if (!parks) return SERVICE_FORWARD_DONE;
+    session->flags |= SESSION_PARKED;
     session->block = SESSION_WAITS_FORWARD;
     return SERVICE_FORWARD_WAITS;
 }
@@ -252,7 +254,7 @@ bool window_resume(struct session *session)
     if (client->relay.is_restarted) {
         route_again(own, client);
     } else if (!window->is_split || !transaction_take_replies(own, client)) {
-        client->relay.held_at = reply_len(&session->out);
+        holds_add(&session->holds, HOLD_FORWARDED)->index = reply_len(&session->out);
         splice_replies(own, client);
         end_if_abandoned(client);
         if (window->is_split) session_multi_reset(session);

@@ -41,12 +41,12 @@ struct persist_shard {
     struct bitmap256 changed;  /* partitions, by the unit that runs */
     int64_t wait_bytes;        /* writes wait above this: queue_limit(), or less when short of room */
     uint64_t last_epoch;       /* of the operation that it committed last */
-    uint64_t durable;          /* as it was when it looked last */
-    uint64_t answered_durable; /* ... and at the last look at the clients that wait */
+    uint64_t answered_durable; /* at the last look at the clients that wait */
     uint64_t dirty_told;       /* of env.stats.dirty */
     uint64_t dirty_journaled;  /* the same, at the last record of a cluster member */
     const char *misconf;       /* why it refuses writes; NULL: it does not */
-    uint32_t snapshots_done, answered_images;
+    uint32_t answered_images;
+    uint32_t news;                    /* of the WAL, at the start of this iteration */
     bool follows;                     /* its sink is open */
     bool gates;                       /* SHARD_HOLDS_REPLIES */
     bool holds_replies;               /* some are held back now */
@@ -281,45 +281,36 @@ static uint64_t newest_epoch(const struct shard *shard)
     return atomic_load(&shard_node(shard)->log->epochs.now);
 }
 
-/* Does the session's output show what is not durable yet? The shard is woken when it is. */
-static bool shows_undurable(struct shard *shard, const struct session *session)
+static enum hold_verdict await_news(struct shard *shard)
+{
+    own_state(shard)->holds_replies = true;
+    persist_wake_after_sync(shard); /* due_us() then sees the news that it has missed */
+    return HOLD_WAITS;
+}
+
+/* After a failure nobody knows what a restart would find, so no reply would be true. */
+static enum hold_verdict judge_sync(struct shard *shard, struct session *session, struct watermark epoch)
 {
     struct log *log = shard_node(shard)->log;
-    if (session->shown <= atomic_load_explicit(&log->durable, memory_order_acquire) ||
-        MUTANT(answers_at_once))
-        return false;
-    atomic_fetch_or(&shard_node(shard)->log_waiters, UINT64_C(1) << shard_index(shard));
+    if (epoch.index <= atomic_load(&log->durable) || MUTANT(answers_at_once)) return HOLD_PASSES;
+    if (atomic_load(&log->error)) return HOLD_FAILS;
+    if (!own_state(shard)->gates) return HOLD_PASSES;
     own_state(shard)->wakes_log = true;
-    return session->shown > atomic_load(&log->durable); /* it has not heard of us before that, perhaps */
+    return await_news(shard);
 }
 
-void persist_await_snapshot(struct session *session, uint32_t snapshot, bool is_needed)
+static enum hold_verdict judge_snapshot(struct shard *shard, struct session *session,
+                                        struct watermark snapshot)
 {
-    session->awaited_snapshot = snapshot;
-    session->needs_snapshot |= is_needed;
+    const uint32_t done = atomic_load(&shard_node(shard)->log->image_done);
+    return (int32_t)(done - (uint32_t)snapshot.index) < 0 ? await_news(shard) : HOLD_PASSES;
 }
 
-static enum service_reply check_snapshot(struct shard *shard, struct session *session)
+static enum hold_verdict judge_needed_snapshot(struct shard *shard, struct session *session,
+                                               struct watermark snapshot)
 {
-    struct log *log = shard_node(shard)->log;
-    atomic_fetch_or(&shard_node(shard)->log_waiters,
-                    UINT64_C(1) << shard_index(shard)); /* first, or news could be missed */
-    if ((int32_t)(atomic_load(&log->image_done) - session->awaited_snapshot) < 0) return SERVICE_REPLY_WAITS;
-    bool is_lost = session->needs_snapshot && atomic_load(&log->report.image_failed);
-    session->awaited_snapshot = 0;
-    session->needs_snapshot = false;
-    return is_lost ? SERVICE_REPLY_IS_LOST : SERVICE_REPLY_GOES;
-}
-
-static enum service_reply check_reply(struct shard *shard, struct session *session)
-{
-    struct persist_shard *own = own_state(shard);
-    enum service_reply verdict =
-        session->awaited_snapshot ? check_snapshot(shard, session) : SERVICE_REPLY_GOES;
-    if (verdict == SERVICE_REPLY_GOES && own->gates && shows_undurable(shard, session))
-        verdict = SERVICE_REPLY_WAITS;
-    own->holds_replies |= verdict == SERVICE_REPLY_WAITS;
-    return verdict;
+    if (judge_snapshot(shard, session, snapshot) == HOLD_WAITS) return HOLD_WAITS;
+    return atomic_load(&shard_node(shard)->log->report.image_failed) ? HOLD_FAILS : HOLD_PASSES;
 }
 
 uint64_t persist_await(struct shard *shard)
@@ -587,6 +578,8 @@ void persist_look(struct shard *shard)
     struct node *node = own->node;
     struct log *log = node->log;
     if (!log) return;
+    const uint32_t old_news = own->news;
+    own->news = atomic_load(&log->news);
     bool resumes = is_about_to_resume(log);
     bool follows = (resumes || atomic_load_explicit(&log->follows, memory_order_relaxed)) &&
                    !shard_has_mode(shard, SHARD_LOADING);
@@ -602,15 +595,10 @@ void persist_look(struct shard *shard)
     if (UNLIKELY(atomic_load_explicit(&node->last_image, memory_order_relaxed) != 0) &&
         shard_index(shard) == 0)
         persist_look_at_stop(shard);
-    if (LIKELY(!own->holds_replies)) return;
-    uint64_t durable = atomic_load(&log->durable);
-    uint32_t snapshots_done = atomic_load(&log->image_done);
-    bool is_news = durable != own->durable || snapshots_done != own->snapshots_done;
-    if (!is_news && own->gates && !atomic_load(&node->stop)) return;
-    own->durable = durable;
-    own->snapshots_done = snapshots_done;
+    if (LIKELY(!own->holds_replies) || (own->news == old_news && own->gates && !atomic_load(&node->stop)))
+        return;
     own->holds_replies = false;
-    service_retry_replies(shard, atomic_load(&log->error) != 0);
+    service_retry_replies(shard);
 }
 
 static void wake_log(struct shard *shard)
@@ -697,6 +685,8 @@ static int64_t due_us(const struct shard *shard)
 {
     const struct persist_shard *own = own_state(shard);
     if (own->saves || own->awaits_log_anew) return SERVICE_AT_ONCE;
+    if (UNLIKELY(own->holds_replies) && own->news != atomic_load(&own->node->log->news))
+        return SERVICE_AT_ONCE;
     return own->saves_soon ? shard_monotonic_us(shard) + RETRY_US : INT64_MAX;
 }
 
@@ -706,6 +696,9 @@ static const struct change_sink wal_sink = {
 const struct service persist_service = {
     .state_bytes = sizeof(struct persist_shard),
     .sink = &wal_sink,
+    .judges = {[HOLD_SNAPSHOT] = judge_snapshot,
+               [HOLD_NEEDED_SNAPSHOT] = judge_needed_snapshot,
+               [HOLD_SYNC] = judge_sync},
     .start = start,
     .stop = stop,
     .absorb = absorb,
@@ -718,7 +711,6 @@ const struct service persist_service = {
     .background = background,
     .tick = persist_cron,
     .end = wake_log,
-    .check_reply = check_reply,
     .newest_epoch = newest_epoch,
     .write_error = write_error,
 };
@@ -728,6 +720,7 @@ const struct service persist_service = {
 static void changed(void *context)
 {
     struct node *node = context;
+    atomic_fetch_add(&node->log->news, 1);
     atomic_store(&node->outsider_knocks, true); /* no shard is destroyed meanwhile: reshard.c */
     uint64_t waiting = atomic_exchange(&node->log_waiters, 0);
     if (waiting) node_knock(node, waiting);

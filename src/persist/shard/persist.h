@@ -43,7 +43,7 @@ static inline bool persist_is_on(const struct config *config)
     return config->save_count > 0 || persist_logs(config);
 }
 /* After a CONFIG SET, by every shard; `moves`, by one of them: `dir` is another one. Returns the snapshot
- * that brings the data there (persist_await_snapshot), or 0. */
+ * that brings the data there (HOLD_NEEDED_SNAPSHOT), or 0. */
 uint32_t persist_configure(struct node *node, const struct config *config, bool moves);
 /* Before a CONFIG SET takes effect: can the data be kept in next->dir? False: `reason`. */
 bool persist_prepare_move(struct shard *shard, const struct config *next, char reason[CONFIG_ERROR_MAX]);
@@ -109,9 +109,5 @@ void persist_follow_images(struct shard *shard); /* a snapshot under way may hav
 
 #define PERSIST_NO_STOP "ERR Errors trying to SHUTDOWN. Check logs."
 #define PERSIST_NO_LOG  "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled."
-
-/* The session's output is held back until this snapshot has ended; its commands go on, so this works inside
- * EXEC and scripts too. `is_needed`: if the snapshot fails, the client is closed without its replies. */
-void persist_await_snapshot(struct session *session, uint32_t snapshot, bool is_needed);
 
 #endif

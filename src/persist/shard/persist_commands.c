@@ -107,7 +107,7 @@ void persist_save_before_reply(struct command_context *ctx)
         return;
     persist_count_changes(shard);
     uint32_t snapshot = log_ask_image(shard_node(shard)->log);
-    if (ctx->session && !ctx->obeys) persist_await_snapshot(ctx->session, snapshot, false);
+    if (ctx->session && !ctx->obeys) holds_add(&ctx->session->holds, HOLD_SNAPSHOT)->index = snapshot;
 }
 
 bool persist_has_files(const struct node *node)

@@ -130,6 +130,7 @@ struct log {
     struct span *image_span;               /* of the one under way; NULL: none */
     _Alignas(64) _Atomic uint64_t durable; /* epoch */
     _Atomic bool gates;                    /* replies wait until the newest epoch that they show is durable */
+    _Atomic uint32_t news;                 /* counts the calls of host.changed */
     _Atomic bool follows;                  /* shards tell what they change */
     _Atomic uint64_t followers;            /* those that do, a bit each */
     _Atomic uint64_t alive, lanes_used;    /* shards that there are; that there have been */

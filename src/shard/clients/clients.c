@@ -362,6 +362,12 @@ void clients_provide_buffer(struct shard *shard, struct session *s)
     if (buffer) reply_attach(&s->out, buffer, shard->reply_buffer_bytes);
 }
 
+/* Do other nodes owe it replies? */
+static inline bool is_owed(const struct session *s)
+{
+    return UNLIKELY(holds_have(&s->holds, HOLD_FORWARDED));
+}
+
 /* A transaction or a script that has begun goes to its end. False: it waits again. */
 static bool finish_unit(struct shard *shard, struct session *s)
 {
@@ -376,7 +382,7 @@ static __attribute__((noinline)) void release_if_done(struct shard *shard, struc
     if (UNLIKELY(s->flags & SESSION_DISMISSED)) dismissal_step(shard, s);
     /* A tail that is left then is half a command: the rest will not come. */
     bool idle = !s->block && !s->input && !(s->flags & SESSION_READY) && !s->detaching;
-    if (UNLIKELY(s->flags & SESSION_OWED) && !(s->flags & SESSION_CLOSING)) return;
+    if (is_owed(s) && !(s->flags & SESSION_CLOSING)) return;
     if ((s->flags & (SESSION_PEER_END | SESSION_CLOSING | SESSION_PROXY)) == SESSION_PEER_END && idle &&
         session_output_bytes(s) == 0)
         clients_close(shard, s);
@@ -598,15 +604,16 @@ static void send_piece(struct session *s)
 /* What stands behind a reply that another node owes stays in `out`. */
 static __attribute__((noinline)) void begin_sending_before_held(struct session *s)
 {
+    const size_t held_at = s->holds.of[HOLD_FORWARDED].index;
     struct reply held;
     reply_init(&held, s->out.resp);
-    reply_append(&held, &s->out, s->relay->held_at, reply_len(&s->out));
-    reply_truncate(&s->out, s->relay->held_at);
+    reply_append(&held, &s->out, held_at, reply_len(&s->out));
+    reply_truncate(&s->out, held_at);
     sending_begin(s);
     reply_append(&s->out, &held, 0, reply_len(&held));
     s->out.failed |= held.failed;
     reply_free(&held);
-    s->relay->held_at = 0;
+    s->holds.of[HOLD_FORWARDED].index = 0;
 }
 
 static void count_sent(struct shard *shard, struct session *s, size_t len)
@@ -622,7 +629,7 @@ static void send_output(struct shard *shard, struct session *s)
 {
     if (s->flags & SESSION_MUTE) reply_clear(&s->out);
     if (!judge_output(shard, s)) return;
-    if (UNLIKELY(s->flags & SESSION_OWED) && (s->sending || !s->relay->held_at || s->flags & SESSION_PROXY)) {
+    if (is_owed(s) && (s->sending || !s->holds.of[HOLD_FORWARDED].index || s->flags & SESSION_PROXY)) {
         if (!s->sending) s->relay->calls->drain(s);
         return;
     }
@@ -631,7 +638,7 @@ static void send_output(struct shard *shard, struct session *s)
         s->relay->calls->deliver(s);
         if (s->way.open) way_sent(shard, s);
     } else if (!s->sending && reply_len(&s->out)) {
-        if (UNLIKELY(s->flags & SESSION_OWED))
+        if (is_owed(s))
             begin_sending_before_held(s);
         else
             sending_begin(s);
@@ -653,7 +660,7 @@ static void send_output(struct shard *shard, struct session *s)
     }
 }
 
-/* What the log has not made durable yet: the session stays marked as being in the list for output. */
+/* The session stays marked as being in the list for output. */
 static void hold_back(struct shard *shard, struct session *s)
 {
     MARK("clients.output_held_back");
@@ -662,24 +669,22 @@ static void hold_back(struct shard *shard, struct session *s)
     shard->held_back = s;
 }
 
-void service_retry_replies(struct shard *shard, bool are_lost)
+void service_retry_replies(struct shard *shard)
 {
     while (shard->held_back) {
         struct session *s = shard->held_back;
         shard->held_back = s->output_next;
         s->output_next = shard->output;
         shard->output = s;
-        /* Nobody knows what a restart would find of it: as if the connection had broken before the answer. */
-        if (are_lost && !s->awaited_snapshot && !(s->flags & SESSION_CLOSING)) clients_close(shard, s);
     }
 }
 
-static bool waits_for_disk(struct shard *shard, struct session *s)
+static bool is_held(struct shard *shard, struct session *s)
 {
     if (s->sending || !reply_len(&s->out) || s->flags & SESSION_CLOSING) return false;
-    enum service_reply verdict = hooks_check_reply(shard, s);
-    if (verdict == SERVICE_REPLY_IS_LOST) clients_close(shard, s);
-    return verdict == SERVICE_REPLY_WAITS;
+    enum hold_verdict verdict = hooks_judge_holds(shard, s);
+    if (verdict == HOLD_FAILS) clients_close(shard, s);
+    return verdict == HOLD_WAITS;
 }
 
 void clients_flush_output(struct shard *shard)
@@ -688,9 +693,7 @@ void clients_flush_output(struct shard *shard)
     while (shard->output) {
         struct session *s = shard->output;
         shard->output = s->output_next;
-        const bool may_wait = shard->modes & SHARD_HOLDS_REPLIES || s->awaited_snapshot ||
-                              s->home_shown.term || (s->relay && s->relay->holds_replies);
-        if (UNLIKELY(may_wait) && waits_for_disk(shard, s)) {
+        if (UNLIKELY(s->holds.kinds) && is_held(shard, s)) {
             hold_back(shard, s);
             continue;
         }
@@ -719,7 +722,7 @@ void clients_sent(struct shard *shard, struct session *s, int64_t result)
     if (result < 0) mute(shard, s);
     if (s->block == SESSION_WAITS_OUTPUT && !shard_waits_for_reader(shard, s) && !MUTANT(reader_not_served))
         shard_wake(shard, s);
-    if (reply_len(&s->out) || s->flags & (SESSION_CLOSE_AFTER_REPLY | SESSION_PEER_END | SESSION_OWED))
+    if (reply_len(&s->out) || s->flags & (SESSION_CLOSE_AFTER_REPLY | SESSION_PEER_END) || is_owed(s))
         shard_want_output(shard, s);
     if (s->flags & SESSION_MOVING) clients_detach_if_quiet(shard, s);
 }
@@ -729,10 +732,10 @@ void clients_sent(struct shard *shard, struct session *s, int64_t result)
 void clients_detach_if_quiet(struct shard *shard, struct session *s)
 {
     if (s->flags & (SESSION_CLOSING | SESSION_READY | SESSION_OUTPUT | SESSION_CLOSE_AFTER_REPLY |
-                    SESSION_MUTE | SESSION_OWED | SESSION_PARKED))
+                    SESSION_MUTE | SESSION_PARKED))
         return;
     if (s->detaching || s->scatter || s->migration || s->sending || s->input || reply_len(&s->out) ||
-        !session_wait_has(s, WAIT_MAY_MOVE))
+        is_owed(s) || !session_wait_has(s, WAIT_MAY_MOVE))
         return;
     if (!io_tls_is_quiet(s->conn)) return; /* cron tries again */
     clients_stop_waiting(shard, s);        /* goes on waiting where it arrives */
@@ -852,7 +855,7 @@ void clients_move(struct shard *shard, struct session *s, uint16_t target)
  * that waits for the log. */
 static bool is_idle(const struct session *s)
 {
-    bool is_due = s->flags & (SESSION_READY | SESSION_OUTPUT | SESSION_OWED);
+    bool is_due = s->flags & (SESSION_READY | SESSION_OUTPUT) || is_owed(s);
     bool waits = s->block && s->block != SESSION_WAITS_OUTPUT;
     return !waits && !(s->flags & (SESSION_MONITOR | SESSION_LISTENS | SESSION_FOLLOWER | SESSION_PROXY)) &&
            (!is_due || MUTANT(idle_though_answered));

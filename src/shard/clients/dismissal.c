@@ -49,7 +49,8 @@ void dismissal_step(struct shard *shard, struct session *session)
     if (session->flags & SESSION_CLOSE_AFTER_REPLY) return;
     wait_restart(shard, session);
     if (session_has_begun(session)) return;
-    if (session->detaching || (!(session->flags & SESSION_OWED) && !session_output_bytes(session))) {
+    const bool has_replies = holds_have(&session->holds, HOLD_FORWARDED) || session_output_bytes(session);
+    if (session->detaching || !has_replies) {
         clients_close(shard, session);
         return;
     }

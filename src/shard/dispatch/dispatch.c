@@ -140,8 +140,8 @@ static void note_shown(struct shard *shard, struct session *session, bool waited
 {
     if (waited)
         hooks_show_all(shard, session);
-    else if (!shard->has_noted_read && shard->shown > session->shown)
-        session->shown = shard->shown;
+    else if (!shard->has_noted_read)
+        holds_raise(&session->holds, HOLD_SYNC, shard->shown);
     shard->has_noted_read = false;
 }
 

@@ -62,7 +62,7 @@ static __attribute__((noinline)) void call_beside_home(struct shard *shard, cons
         return;
     }
     call(shard, session, ctx);
-    home_access_end(ctx, &access, &ctx->session->home_shown);
+    home_access_end(ctx, &access, holds_add(&ctx->session->holds, HOLD_COMMIT));
 }
 
 /* A script's key may be in its ordinary partition although it is moving. */
@@ -114,7 +114,7 @@ enum stage run_prepare(struct shard *shard, struct session *session)
     const char *error = home_access_begin(ctx, session, &access);
     if (error) return answer_reject(shard, session, ctx->command, error);
     const enum stage result = prepare_write(shard, session);
-    home_access_end(ctx, &access, &session->home_shown);
+    home_access_end(ctx, &access, holds_add(&session->holds, HOLD_COMMIT));
     return result;
 }
 

@@ -158,7 +158,7 @@ uint64_t home_operation_end(struct home_shard *own)
     if (!operation->is_open) return atomic_load(&own->store->newest_index);
     const struct bitmap256 changed = operation->partitions;
     const bool has_messages = operation->has_messages;
-    const struct home_shown shown = {atomic_load(&own->store->writer_term), add_operation(own, operation)};
+    const struct watermark shown = {atomic_load(&own->store->writer_term), add_operation(own, operation)};
     DCHECK(shown.term); /* E2: no sibling that it holds has become a replica */
     operation->is_open = operation->has_messages = false;
     operation->partitions = (struct bitmap256){0};
@@ -170,7 +170,7 @@ uint64_t home_operation_end(struct home_shard *own)
     if (UNLIKELY(host->ordered != NULL)) host->ordered(host->context, &changed, shown.index);
     struct session *session = shown_to(own->shard);
     if (!session) return shown.index;
-    home_shown_raise(own->store, &session->home_shown, shown);
+    home_shown_raise(own->store, holds_add(&session->holds, HOLD_COMMIT), shown);
     session->home_written = shown.index;
     if (has_messages) session->messages.entry = shown.index;
     session->messages.has_logged |= has_messages;

@@ -101,22 +101,21 @@ static void flush_own_operations(struct shard *shard)
  * shows, and the lease must still hold, or another home could have newer data. `commit_term` is read last,
  * because a new term resets the other values. A reply can outlast its term, as behind a slow reader's earlier
  * replies or a command that was forwarded to the next home. */
-static enum service_reply judge(const struct home_shard *own, struct home_shown shown)
+static enum hold_verdict judge(const struct home_shard *own, struct watermark shown)
 {
     const struct home_shared *shared = own->shared;
     if (MUTANT(home_answers_uncommitted)) shown.index = 0;
-    if (MUTANT(home_ignores_lease) && atomic_load(&shared->committed) >= shown.index)
-        return SERVICE_REPLY_GOES;
+    if (MUTANT(home_ignores_lease) && atomic_load(&shared->committed) >= shown.index) return HOLD_PASSES;
     const bool may_come = atomic_load(&shared->leading_term) == shown.term && shown.index != UINT64_MAX;
     const bool is_safe = atomic_load(&shared->committed) >= shown.index &&
                          io_monotonic_us(shard_io(own->shard)) < atomic_load(&shared->serves_until_us);
     DCHECK(home_of_term(shown.term) == shard_node(own->shard)->cluster->node); /* it has run here */
     if (UNLIKELY(atomic_load(&shared->commit_term) != shown.term))
-        return home_past_term_holds(own->store, shown) ? SERVICE_REPLY_GOES : SERVICE_REPLY_IS_LOST;
-    if (is_safe) return SERVICE_REPLY_GOES;
+        return home_past_term_holds(own->store, shown) ? HOLD_PASSES : HOLD_FAILS;
+    if (is_safe) return HOLD_PASSES;
     const uint64_t stuck_index = atomic_load(&own->store->stuck_index);
-    if (UNLIKELY(stuck_index != 0) && shown.index > stuck_index) return SERVICE_REPLY_IS_LOST;
-    return may_come ? SERVICE_REPLY_WAITS : SERVICE_REPLY_IS_LOST;
+    if (UNLIKELY(stuck_index != 0) && shown.index > stuck_index) return HOLD_FAILS;
+    return may_come ? HOLD_WAITS : HOLD_FAILS;
 }
 
 /* Before it looks at the commits. The cluster thread takes the request back when it wakes the shard, which
@@ -135,29 +134,28 @@ void home_await_commit(struct shard *shard)
     ask_for_wake(own);
 }
 
-static enum service_reply check_reply(struct shard *shard, struct session *session)
+static enum hold_verdict judge_commit(struct shard *shard, struct session *session, struct watermark shown)
 {
     struct home_shard *own = home_state(shard);
-    if (!session->home_shown.term) return SERVICE_REPLY_GOES;
-    enum service_reply verdict = judge(own, session->home_shown);
-    if (verdict == SERVICE_REPLY_WAITS && !own->holds_replies) {
+    if (!shown.term) return HOLD_PASSES;
+    enum hold_verdict verdict = judge(own, shown);
+    if (verdict == HOLD_WAITS && !own->holds_replies) {
         home_await_commit(shard);
-        verdict = judge(own, session->home_shown); /* it may have missed the news */
+        verdict = judge(own, shown); /* it may have missed the news */
     }
-    if (verdict == SERVICE_REPLY_GOES) session->home_shown = (struct home_shown){0};
     return verdict;
 }
 
-struct home_shown home_newest_commit(const struct shard *shard)
+struct watermark home_newest_commit(const struct shard *shard)
 {
     const struct home_shard *own = home_state(shard);
     const uint64_t term = atomic_load(&own->shared->leading_term);
-    const struct home_shown commit = {term, atomic_load(&own->shared->committed)};
+    const struct watermark commit = {term, atomic_load(&own->shared->committed)};
     /* A home that has handed over may still answer what it has run, but knows nothing of later writes. */
-    const bool holds_lease = term && judge(own, commit) == SERVICE_REPLY_GOES &&
+    const bool holds_lease = term && judge(own, commit) == HOLD_PASSES &&
                              atomic_load(&own->shared->serves_until_us) != INT64_MAX &&
                              atomic_load(&own->shared->serving_term) == term;
-    return holds_lease ? commit : (struct home_shown){0};
+    return holds_lease ? commit : (struct watermark){0};
 }
 
 uint64_t home_nodes_with(const struct shard *shard, uint64_t index)
@@ -227,7 +225,8 @@ static bool delays_stop(const struct shard *shard)
 static bool session_outlives_stop(const struct session *session)
 {
     if (!(session->flags & SESSION_PROXY)) return false; /* clients_dismiss() answers a client */
-    return session->home_shown.term && reply_len(&session->out) && home_delays_stop(session->shard);
+    return session->holds.of[HOLD_COMMIT].term && reply_len(&session->out) &&
+           home_delays_stop(session->shard);
 }
 
 /* ---- the event loop ---- */
@@ -298,7 +297,7 @@ static void begin(struct shard *shard)
     const uint32_t round = atomic_load(&shared->commit_round);
     if (own->holds_replies && (round != own->commit_round || own->stop_us)) {
         own->holds_replies = false;
-        service_retry_replies(shard, false);
+        service_retry_replies(shard);
     }
     own->commit_round = round;
 }
@@ -338,6 +337,7 @@ static int64_t due_us(const struct shard *shard)
 const struct service home_service = {
     .state_bytes = sizeof(struct home_shard),
     .sink = &home_sink,
+    .judges[HOLD_COMMIT] = judge_commit,
     .start = start,
     .stop = stop,
     .free_node = free_node,
@@ -351,5 +351,4 @@ const struct service home_service = {
     .tick = tick,
     .end = end,
     .defer_message = home_events_defer_message,
-    .check_reply = check_reply,
 };

@@ -75,7 +75,7 @@ void home_take_record(struct shard *shard, const struct record *record);
 /* The node stops, and is about to hand its lease over. Until then it still takes forwarded commands. */
 bool home_delays_stop(const struct shard *shard);
 /* An entry that is no older than any acknowledged write. Term 0: this node does not hold the lease. */
-struct home_shown home_newest_commit(const struct shard *shard);
+struct watermark home_newest_commit(const struct shard *shard);
 /* The shard looks at its held replies again after the next commit that this node learns of. */
 void home_await_commit(struct shard *shard);
 /* For WAIT: the other nodes that have the home log up to this index. None, unless this node is the home. */
