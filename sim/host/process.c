@@ -291,6 +291,8 @@ void process_crash_as(struct process *process, enum io_sim_crash how, bool vanis
     TRACE(run->trace, node, run_now_us(run) - run->start_us, TRACE_NODE_CRASH, process->index, 0, "killed");
     process_heal_allocation(process);
     turns_drop(process);
+    process->loses_power = how == IO_SIM_POWER_LOSS;
+    if (process->loses_power) process->unpowered_life = process->life;
     process_announce(process, PROCESS_CRASHES);
     io_sim_node_crash(process->world, how, vanish);
     for (int i = 0; i < SHARDS_MAX; i++)

@@ -467,6 +467,7 @@ static const struct io_ops sim_ops = {
     .file_read = sim_file_read,
     .file_write = sim_file_write,
     .file_store = sim_file_store,
+    .file_write_now = sim_file_write_now,
     .file_sync = sim_file_sync,
     .file_forget = sim_file_forget,
     .file_close = sim_file_close,

@@ -255,6 +255,7 @@ void sim_file_write(struct io_file *file, const struct io_slice *slices, int cou
                     void *user);
 void sim_file_store(struct io_file *file, const struct io_slice *slices, int count, uint64_t offset,
                     void *user);
+int64_t sim_file_write_now(struct io_file *file, const struct io_slice *slices, int count, uint64_t offset);
 void sim_file_sync(struct io_file *file, void *user);
 void sim_file_forget(struct io_file *file, uint64_t offset, uint64_t len);
 void sim_file_close(struct io_file *file, void *user);

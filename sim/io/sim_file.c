@@ -354,6 +354,16 @@ void sim_file_store(struct io_file *file, const struct io_slice *slices, int cou
 {
     write_file(file, slices, count, (struct sim_op){.offset = offset, .user = user, .stores = true});
 }
+int64_t sim_file_write_now(struct io_file *file, const struct io_slice *slices, int count, uint64_t offset)
+{
+    struct sim_op op = {.step = SIM_WRITE, .io = sim_of(file->io), .file = (struct sim_file *)file};
+    CHECK(op.file->open);
+    op.slices = slices;
+    op.count = count;
+    op.offset = offset;
+    for (int i = 0; i < count; i++) op.len += slices[i].len;
+    return op.io->dead ? -EIO : run(&op);
+}
 void sim_file_sync(struct io_file *file, void *user)
 {
     operation(file, (struct sim_op){.step = SIM_SYNC, .user = user});

@@ -10,7 +10,7 @@
  * is large and waits; it is made large if it is not. So is one that is not served on until it reads. When a keeper
  * has looked for deadlines, and stands still before it says what it found, keys come that die sooner. A node with a log
  * dies while an EXEC that has changed something waits for other shards; and when a sync has failed, and once more when
- * it has come back with what was never synced. */
+ * it has come back with what was never synced. And it is killed when a write has just been answered, best during a sync. */
 #include "sim/run/run.h"
 
 #include <stdio.h>
@@ -197,6 +197,12 @@ static bool may_die(const struct run *run)
     return run->plan.log && run->plan.process_rate[FAULT_CRASH];
 }
 
+void ambush_answered_write(struct process *process)
+{
+    if (!process->dies_after_write || !process->up) return;
+    process->dies_now |= process->node->log->segment.then || prng_below(&process->run->points, 32) == 0;
+}
+
 void ambush_logs(struct run *run)
 {
     int64_t now_us = run_now_us(run);
@@ -210,7 +216,7 @@ void ambush_logs(struct run *run)
             process->dies_again = has_failed;
         }
         process->log_failed = failed;
-        if (!process->dies_at_us || now_us < process->dies_at_us) continue;
+        if (!process->dies_now && (!process->dies_at_us || now_us < process->dies_at_us)) continue;
         process->dies_at_us = 0;
         process_kill(process);
     }

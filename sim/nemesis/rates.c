@@ -221,7 +221,11 @@ void process_kill(struct process *process)
 {
     struct run *run = process->run;
     fault_traced(run, FAULT_CRASH, process, -1, -1, 0);
-    process_crash(process);
+    if (process->dies_now)
+        process_crash_as(process, IO_SIM_KILL, false);
+    else
+        process_crash(process);
+    process->dies_now = process->dies_after_write = false;
     process->restart_at_us = run_now_us(run) + draw_downtime_us(run);
     process->next_shards = 1 + (int)prng_below(&run->faults, PLAN_SHARDS_MAX);
 }
@@ -239,6 +243,8 @@ static void fire(struct run *run, enum process_fault fault)
     case FAULT_CRASH:
         if (run->plan.process_rate[FAULT_PREEMPT] && prng_below(&run->faults, 2))
             ambush_lay(run, AMBUSH_CRASH);
+        else if (run->plan.log > PLAN_SAVES && !process->dies_after_write && !prng_below(&run->faults, 3))
+            process->dies_after_write = true;
         else
             process_kill(process);
         break;

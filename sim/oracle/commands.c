@@ -137,6 +137,7 @@ static void on_command(struct process *process, const struct executed *executed)
     if (process->run->quiet && strcmp(ctx->command->full_name, "info") == 0 &&
         !statistics_agree(process->statistics, reply, complaint, sizeof complaint))
         run_fail(process->run, ORACLE_AUDIT, NULL, "node %d: %s", process->index, complaint);
+    const bool has_timed_out = ctx->command->flags & COMMAND_BLOCKING && !process->made[shard_index(shard)].number;
     link_executed(process,
                   &(struct execution){.session_id = session->id,
                                       .address = session->address,
@@ -149,6 +150,7 @@ static void on_command(struct process *process, const struct executed *executed)
                                       .in_script = ctx->in_script,
                                       .is_cut = ctx->reply->failed,
                                       .takes_memory = ctx->command->flags & COMMAND_DENYOOM,
+                                      .is_write = ctx->command->flags & COMMAND_WRITE && !has_timed_out,
                                       .used_bytes = atomic_load(&process->node->budget.used_bytes),
                                       .now_ms = ctx->now_ms,
                                       .made = process->made[shard_index(shard)],
@@ -268,6 +270,12 @@ static void recover(struct process *process)
                  "node %d: epoch %" PRIu64 " was durable, but the restart has found %" PRIu64
                  " as the last one",
                  process->index, process->durable, epoch);
+    if (kept_next(process->kept, epoch, &at_us) <= process->flushed)
+        run_fail(process->run, ORACLE_DURABILITY, NULL,
+                 "node %d: epoch %" PRIu64 " was written before a kill, but the restart has found %" PRIu64
+                 " as the last one",
+                 process->index, process->flushed, epoch);
+    process->flushed = 0;
     if (process->durable > epoch) process->durable = epoch; /* the numbers of empty epochs come again */
     process->log_run = place->segment.run;
     process->log_begins = 0;
@@ -284,6 +292,8 @@ bool process_told_early(const struct process *process, const struct op *op)
     const struct log *log = process->kept && process->up ? process->node->log : NULL;
     int64_t since_us;
     if (!log || atomic_load(&log->error)) return false;
+    if (process->run->plan.log > PLAN_SAVES && kept_epoch(process->kept, op->write.change) > atomic_load(&log->flushed))
+        return true;
     uint64_t durable = atomic_load(&log->durable);
     if (kept_epoch(process->kept, op->shown) <= durable)
         return false; /* of what it shows nothing can be lost */
@@ -304,6 +314,17 @@ static void note_durable(struct process *process, bool keeps_all)
     if (!process->node->cluster) return;
     writes_process_ends(process);
     promises_process_ends(process, keeps_all ? UINT64_MAX : durable);
+}
+
+/* A sync that fails may drop pages that were written. */
+static void note_crash(struct process *process)
+{
+    const struct log *log = process->node->log;
+    if (process->loses_power || process->run->plan.world_rate[IO_SIM_DISK_SYNC_ERROR])
+        process->flushed = 0;
+    else if (log && atomic_load(&log->flushed) > process->flushed)
+        process->flushed = atomic_load(&log->flushed);
+    note_durable(process, false);
 }
 
 static void note_stop(struct process *process)
@@ -355,12 +376,13 @@ static void on_process(struct process *process, enum process_event event)
         if (process->node->archive && process->kept) recover(process); /* only now it knows what it has */
         break;
     case PROCESS_STARTED: note_start(process); break;
-    case PROCESS_CRASHES: note_durable(process, false); break;
+    case PROCESS_CRASHES: note_crash(process); break;
     case PROCESS_STOPS: note_stop(process); break;
     case PROCESS_ENDED:
         if (!process->twin_of) link_process_crashed(process);
         break;
     case PROCESS_WIPED:
+        process->flushed = 0;
         if (process->run->promises) promises_wipe(process);
         break;
     }

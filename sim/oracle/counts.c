@@ -130,11 +130,12 @@ void counts_look_at(struct process *process)
     }
 }
 
-/* Does all that was answered outlive a process? */
-static bool is_durable(const struct run *run)
+/* Does all that was answered on this connection outlive its process? */
+static bool is_durable(const struct run *run, const struct link *link)
 {
     const uint32_t *rate = run->plan.world_rate;
-    return run->plan.log == PLAN_LOG_ALWAYS && !rate[IO_SIM_DISK_WRITE_ERROR] &&
+    const bool had_power = link->life > link->process->unpowered_life;
+    return (run->plan.log == PLAN_LOG_ALWAYS || (run->plan.log > PLAN_SAVES && had_power)) && !rate[IO_SIM_DISK_WRITE_ERROR] &&
            !rate[IO_SIM_DISK_SYNC_ERROR] && !rate[IO_SIM_DISK_NO_SPACE] && !rate[IO_SIM_DISK_NAME_ERROR];
 }
 
@@ -150,7 +151,7 @@ void counts_check_sums(struct run *run)
             const struct op *op = link->ops[i];
             if (op->family != FAMILY_COUNT) continue;
             add_up(op, most);
-            bool is_kept = is_durable(run) && op->answered && link->life > link->process->wiped_life;
+            bool is_kept = is_durable(run, link) && op->answered && link->life > link->process->wiped_life;
             if (!any_ended || is_kept) add_up(op, least);
         }
     for (int type = 0; type < COUNT_TYPES; type++)

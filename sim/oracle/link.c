@@ -522,6 +522,7 @@ void link_executed(struct process *process, const struct execution *x)
     run->result.executed[x->shard]++;
     if (run->result.finding.found) return;
     struct link *link = find_link(run, process, x);
+    if (link && x->is_write) link->write = (struct op_write){true, x->made.number ? x->made : x->shown};
     if (link && x->in_script) {
         judge_call(run, link, x);
         return;
@@ -543,6 +544,10 @@ void link_executed(struct process *process, const struct execution *x)
     op->executed_us = run_now_us(run);
     op->db = db_at(link, op);
     op->shown = op->kind == OP_EXEC && op->index ? link->ops[op->index - 1]->shown : x->shown;
+    if (op->kind != OP_QUEUED) {
+        op->write = link->write;
+        link->write = (struct op_write){0};
+    }
     struct slice written = listen_is_about(op) ? listen_skip_messages(run, x->reply) : x->reply;
     size_t len = op->reply_len = written.len;
     op->reply = malloc(len + 1);
@@ -955,6 +960,7 @@ void link_answered(struct run *run, struct link *link, const struct value *value
     if (op->executed && op->kind != OP_QUEUED && link->life == link->process->life &&
         process_told_early(link->process, op))
         complain(run, ORACLE_DURABILITY, link, op, "is answered, but a crash would take it back");
+    if (op->write.has_run && link->life == link->process->life) ambush_answered_write(link->process);
     if ((wrong = listen_answered(link, op)) != NULL) complain(run, ORACLE_LISTEN, link, op, wrong);
     if ((wrong = bank_answered(op, value)) != NULL) complain(run, ORACLE_BANK, link, op, wrong);
     if (run->promises) promises_answered(link, op, (struct slice){bytes, len});

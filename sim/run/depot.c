@@ -257,6 +257,7 @@ static void wipe(struct process *process)
     struct depot *depot = process->run->depot;
     sites_wipe(process);
     process->durable = depot->covered;
+    process->flushed = 0;
     depot->is_empty = true;
     depot->takes_over = false;
 }

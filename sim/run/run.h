@@ -147,16 +147,21 @@ struct process {
     struct kept *kept;             /* NULL: this seed's nodes have no disk */
     struct kept_change made[RUN_SHARDS_MAX]; /* by the command that runs there */
     uint64_t durable;                        /* an epoch that any later start has to find */
+    uint64_t flushed;                        /* ... unless the power fails first */
+    bool loses_power;                        /* in the crash that is being announced */
     uint32_t log_run;                        /* that was seen last */
     uint64_t log_begins;                     /* with this epoch, a newer one; 0: there is none */
     int64_t loads_until_us;                  /* its start */
     bool is_restored;                        /* and nobody has looked at what it has */
     bool log_failed, dies_again;             /* when last looked at; it dies once more, soon after its next start */
+    bool dies_after_write, dies_now;         /* ambush_answered_write() */
+    uint32_t unpowered_life;                 /* the last one that a power loss may have taken writes from */
     int64_t dies_at_us;                      /* 0: not by an ambush */
 };
 
 struct client *process_operator(const struct process *process);
 void process_announce(struct process *process, enum process_event event); /* to the checkers */
+void ambush_answered_write(struct process *process); /* it may be killed at once */
 /* What its answer tells may not be told yet. */
 bool process_told_early(const struct process *process, const struct op *op);
 bool process_configure(struct process *process, struct io *io, int shards);
@@ -247,6 +252,10 @@ struct op {
     uint16_t iterated;   /* calls of the iteration before this one (SCAN and its like) */
     uint64_t published;  /* messages in the run before it ran (listen.c) */
     struct kept_change shown; /* the newest that its answer tells of */
+    struct op_write {         /* its last write command, perhaps in a transaction or script */
+        bool has_run;
+        struct kept_change change; /* that it has made, or else has seen */
+    } write;
     char *reply;         /* as executed; malloc'ed */
     size_t reply_len;
 };
@@ -273,6 +282,7 @@ struct link {
     int client;
     char address[IO_ADDRESS_MAX];
     uint64_t session_id; /* 0: not seen yet */
+    struct op_write write; /* of the op that is running */
     struct op **ops;
     size_t count, capacity;
     uint64_t stream_bytes;            /* of all ops, as they are sent */
@@ -322,7 +332,7 @@ struct execution {
     int argc, db, resp, shard;
     bool in_multi;  /* by EXEC, */
     bool in_script; /* by a script, perhaps of an EXEC */
-    bool takes_memory;
+    bool takes_memory, is_write;
     bool is_cut;        /* its reply was larger than a client may have: the connection ends */
     int64_t used_bytes; /* of the node, after it */
     struct kept_change made, shown; /* the last change of data by it; the newest of what it has seen */

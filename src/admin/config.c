@@ -41,7 +41,7 @@ enum {
     PART_LISTEN_FAILED,
     PART_RESHARD_FAILED,
     PART_RESHARDS,
-    PART_SNAPSHOT /* that brings the data to a new `dir` */
+    PART_SNAPSHOT /* from persist_configure() */
 }; /* numbers of shard 0's part */
 
 /* ---- CONFIG GET ---- */

@@ -61,6 +61,8 @@ struct io_ops {
                        void *user);
     void (*file_store)(struct io_file *file, const struct io_slice *slices, int count, uint64_t offset,
                        void *user);
+    int64_t (*file_write_now)(struct io_file *file, const struct io_slice *slices, int count,
+                              uint64_t offset);
     void (*file_sync)(struct io_file *file, void *user);
     void (*file_forget)(struct io_file *file, uint64_t offset, uint64_t len);
     void (*file_close)(struct io_file *file, void *user);

@@ -171,6 +171,10 @@ void io_file_store(struct io_file *file, const struct io_slice *slices, int coun
     CHECK(count >= 0 && count <= IO_FILE_SLICES_MAX);
     file->io->ops->file_store(file, slices, count, offset, user);
 }
+int64_t io_file_write_now(struct io_file *file, const struct io_slice *slices, int count, uint64_t offset)
+{
+    return file->io->ops->file_write_now(file, slices, count, offset);
+}
 void io_file_sync(struct io_file *file, void *user)
 {
     file->io->ops->file_sync(file, user);

@@ -183,6 +183,9 @@ void io_file_write(struct io_file *file, const struct io_slice *slices, int coun
  * switches to a helper: for an actor that has nothing better to do until then. */
 void io_file_store(struct io_file *file, const struct io_slice *slices, int count, uint64_t offset,
                    void *user);
+/* Writes on the calling thread, which may be any, also beside a sync. Nothing completes: it returns the
+ * result. The file must stay open until then. */
+int64_t io_file_write_now(struct io_file *file, const struct io_slice *slices, int count, uint64_t offset);
 void io_file_sync(struct io_file *file, void *user); /* fdatasync */
 /* Nobody will read these bytes soon, which are synced: the system need not keep them in memory. A hint. */
 void io_file_forget(struct io_file *file, uint64_t offset, uint64_t len);

@@ -15,6 +15,11 @@ void io_mutex_lock(struct io_mutex *mutex)
     CHECK(!error);
 }
 
+bool io_mutex_try(struct io_mutex *mutex)
+{
+    return pthread_mutex_trylock(&mutex->system) == 0;
+}
+
 void io_mutex_unlock(struct io_mutex *mutex)
 {
     const int error = pthread_mutex_unlock(&mutex->system);

@@ -1,4 +1,4 @@
-/* A mutex, for short sections on the control plane. Never hold one across I/O or a suspension: the simulator
+/* A mutex, for short sections. Never hold one across io_wait() or a suspension: the simulator
  * runs all threads on one, and would wait for ever. It owns no resources. */
 #ifndef WEFT_IO_MUTEX_H
 #define WEFT_IO_MUTEX_H
@@ -11,6 +11,7 @@ struct io_mutex {
 
 void io_mutex_init(struct io_mutex *mutex);
 void io_mutex_lock(struct io_mutex *mutex);
+[[nodiscard]] bool io_mutex_try(struct io_mutex *mutex);
 void io_mutex_unlock(struct io_mutex *mutex);
 
 #endif

@@ -18,6 +18,7 @@ typedef const char *load_handler(struct loader *loader, const struct load_call *
 
 struct load_call {
     load_handler *handler;
+    int64_t asked_us; /* monotonic */
     int argc;
     struct slice argv[ARGS_MAX];
     char bytes[];
@@ -25,13 +26,17 @@ struct load_call {
 
 /* ---- to shard 0 and back ---- */
 
+static load_handler stage, start;
+
 static void run(struct shard *shard, void *argument, struct scatter_part *part)
 {
     const struct load_call *call = argument;
     if (shard_index(shard) != 0) return;
     struct loader *loader = loader_of(shard);
-    const char *why = loader ? call->handler(loader, call, &part->bytes) : "out of memory";
-    if (why == loader_upload_waits) {
+    const bool checks_room = call->handler == stage || call->handler == start;
+    const bool waits = loader && checks_room && !loader_measure_disk(loader, call->asked_us);
+    const char *why = loader && !waits ? call->handler(loader, call, &part->bytes) : "out of memory";
+    if (waits || why == loader_upload_waits) {
         disk_wait(part, run);
         return;
     }
@@ -66,6 +71,7 @@ static void ask(struct command_context *ctx, load_handler *handler)
     struct load_call *call = scatter_argument(ctx, sizeof *call + bytes);
     if (!call) return;
     call->handler = handler;
+    call->asked_us = shard_monotonic_us(ctx->shard);
     for (char *at = call->bytes; call->argc < ctx->argc; at += call->argv[call->argc++].len) {
         const struct slice word = ctx->argv[call->argc];
         call->argv[call->argc] = (struct slice){memcpy(at, word.ptr, word.len), word.len};

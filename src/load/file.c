@@ -7,7 +7,6 @@
 #include "store/rdb/rdb_file.h"
 
 #define WINDOW_BYTES (32U << 10) /* between two looks at the clock */
-#define CHECK_BYTES  (1U << 20)  /* ... and at the free space */
 #define PIECE_BYTES  (128U << 10)
 
 const char *loader_directory(const struct loader *loader)
@@ -21,7 +20,7 @@ bool loader_file_append(struct loader *loader, struct slice bytes)
     struct loader_file *file = &loader->file;
     DCHECK(loader->machine.step == LOADER_STAGING);
     const uint64_t end = file->bytes + bytes.len;
-    const char *why = end / CHECK_BYTES > file->bytes / CHECK_BYTES ? loader_check_disk(loader, end) : NULL;
+    const char *why = loader_check_disk(loader, end);
     if (why) {
         loader_fail(loader, "%s", why);
         return false;

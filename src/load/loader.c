@@ -14,6 +14,7 @@
 #include "shard/home_access.h"
 
 #define POLL_US            1000
+#define MEASURE_US         100000 /* between two looks at the free space */
 #define ENDING_SOURCES_MAX 4
 #define ID_MAX             (UINT64_C(1) << 52) /* JavaScript and Lua keep it exact */
 
@@ -239,6 +240,7 @@ static enum loader_pace run_step(struct loader *loader)
     const char *why = check(loader, loader->target);
     if (why)
         return loader_fail(loader, "%s", why + (loader_is_temporary(why) ? strlen(LOADER_TRY_AGAIN) : 0));
+    if (loader->source) loader_measure_disk(loader, shard_monotonic_us(loader->shard) - MEASURE_US);
     loader->waits_for = NULL;
     if (is_polled(loader->source) && !loader->source->calls->poll(loader)) return LOADER_FAILS;
     switch (step) {
@@ -280,6 +282,7 @@ struct loader *loader_of(struct shard *shard)
     if (!own->loader) return NULL;
     own->loader->shard = shard;
     own->loader->pace = LOADER_SLEEPS;
+    own->loader->disk.room_bytes = -1;
     service_activate_everywhere(shard_node(shard), &loader_service);
     service_set_active(shard, &loader_service, true);
     return own->loader;
@@ -313,7 +316,7 @@ static bool complete(struct shard *shard, const struct io_completion *completion
 static bool delays_stop(const struct shard *shard)
 {
     const struct loader *loader = loader_state(shard)->loader;
-    return loader && (loader->source || loader->ending_sources);
+    return loader && (loader->source || loader->ending_sources || loader->disk.directory);
 }
 
 static void stop(struct shard *shard)

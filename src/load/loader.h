@@ -112,6 +112,15 @@ struct loader {
         char *piece;
         size_t at, end; /* in the piece */
     } file;
+    struct loader_disk {
+        int64_t room_bytes;  /* free, or in the staged file, as last measured; negative: unknown */
+        int64_t measured_us; /* monotonic: when that began */
+        /* The measurement under way, on a helper thread: */
+        struct io_file_job job;
+        struct file_wait wait;
+        char *directory; /* NULL: there is none */
+        int64_t free_bytes, staged_bytes, began_us;
+    } disk;
     struct load_snapshot *reader; /* freed when a step ends, like the next */
     struct loader_verifier *verifier;
     struct loader_facts facts;
@@ -202,6 +211,9 @@ bool loader_is_durable(struct loader *loader, struct loader_ticket ticket); /* o
 
 /* ---- room.c ---- */
 
+/* Has the free space been measured since this monotonic time? If not, that begins; ask again later. */
+bool loader_measure_disk(struct loader *loader, int64_t since_us);
+int64_t loader_free_bytes(const struct loader *loader);  /* by the last measurement; negative: unknown */
 uint64_t loader_memory_limit(const struct shard *shard); /* in bytes; 0: unknown */
 bool loader_ask_for_limits(struct loader *loader);    /* of the other members. False: this one is starting */
 const char *loader_check_room(struct loader *loader); /* as loader_target.check_room */

@@ -2,6 +2,7 @@
 #include "load/loader.h"
 
 #include <inttypes.h>
+#include <stdlib.h>
 
 #include "base/shares.h"
 #include "cluster/shard/peers.h"
@@ -22,12 +23,48 @@ uint64_t loader_memory_limit(const struct shard *shard)
     return evicts && excess < total && maxmemory < total - excess ? maxmemory + excess : maxmemory;
 }
 
+static int measure(struct io *io, struct io_file_job *job)
+{
+    struct loader_disk *disk = OWNER_OF(job, struct loader_disk, job);
+    disk->free_bytes = io_disk_free(io, disk->directory);
+    return 0;
+}
+
+static void measured(struct shard *shard, struct file_wait *wait, int64_t result)
+{
+    struct loader_disk *disk = OWNER_OF(wait, struct loader_disk, wait);
+    disk->room_bytes = result < 0 || disk->free_bytes < 0 ? -1 : disk->free_bytes + disk->staged_bytes;
+    disk->measured_us = disk->began_us;
+    free(disk->directory);
+    disk->directory = NULL;
+}
+
+bool loader_measure_disk(struct loader *loader, int64_t since_us)
+{
+    struct loader_disk *disk = &loader->disk;
+    struct io *io = shard_io(loader->shard);
+    if (disk->measured_us >= since_us) return true;
+    if (disk->directory || !(disk->directory = strdup(loader_directory(loader)))) return false;
+    disk->job.run = measure;
+    disk->wait.done = measured;
+    disk->staged_bytes = (int64_t)loader->file.spill.file_bytes;
+    disk->began_us = io_monotonic_us(io);
+    if (!io_file_job_begin(io, &disk->job, &disk->wait))
+        measured(loader->shard, &disk->wait, measure(io, &disk->job));
+    return false;
+}
+
+int64_t loader_free_bytes(const struct loader *loader)
+{
+    const int64_t free_bytes = loader->disk.room_bytes - (int64_t)loader->file.spill.file_bytes;
+    return loader->disk.room_bytes >= 0 && free_bytes < 0 ? 0 : free_bytes;
+}
+
 /* Clients are served meanwhile, and a full disk would stop their writes. */
 const char *loader_check_disk(struct loader *loader, uint64_t file_bytes)
 {
-    const int64_t free_bytes = io_disk_free(shard_io(loader->shard), loader_directory(loader));
-    if (free_bytes < 0) return NULL;
-    const uint64_t room = (uint64_t)free_bytes + loader->file.spill.file_bytes;
+    if (loader->disk.room_bytes < 0) return NULL;
+    const uint64_t room = (uint64_t)loader->disk.room_bytes;
     uint64_t spare = file_bytes < ARCHIVE_JOB_SPARE_BYTES ? file_bytes : ARCHIVE_JOB_SPARE_BYTES;
     if (!persist_is_on(shard_config(loader->shard))) spare = 0;
     if (file_bytes + spare <= room) return NULL;
@@ -42,7 +79,7 @@ static const char *check_own_room(struct loader *loader, uint64_t bytes)
     const struct node *node = shard_node(loader->shard);
     const struct config *config = shard_config(loader->shard);
     const uint64_t limit = loader_memory_limit(loader->shard);
-    const int64_t free_bytes = io_disk_free(shard_io(loader->shard), loader_directory(loader));
+    const int64_t free_bytes = loader_free_bytes(loader);
     for (unsigned index = 0; index < KEYSPACE_PARTITIONS_MAX; index++) {
         if (loader->facts.memory_bytes[index] > node->partitions[0]->limit_bytes)
             return loader_format(loader, "the keys of partition %u do not fit into its address space",

@@ -17,6 +17,7 @@ enum hold_kind {
     HOLD_SNAPSHOT,        /* a snapshot has ended */
     HOLD_NEEDED_SNAPSHOT, /* ... and has succeeded */
     HOLD_SYNC,            /* an epoch of the WAL is synced */
+    HOLD_FLUSH,           /* ... or written. 0: the newest one, when the hold is first judged */
     HOLD_KINDS
 };
 

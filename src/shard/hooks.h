@@ -52,7 +52,8 @@ const char *hooks_refuse_flags(const struct shard *shard, uint64_t flags);
 const char *hooks_refuse_own_session(struct session *session, const struct command *command);
 bool hooks_keep_own_session(const struct session *session);
 bool hooks_may_evict(const struct shard *shard, const struct partition *partition);
-enum hold_verdict hooks_judge_holds(struct shard *shard, struct session *session);
+/* *newest_epoch is shared by the sessions of one iteration, so that one write covers all. It begins as 0. */
+enum hold_verdict hooks_judge_holds(struct shard *shard, struct session *session, uint64_t *newest_epoch);
 void hooks_show_all(struct shard *shard, struct session *session); /* its reply may show any change */
 
 static inline void hooks_notice_activations(struct shard *shard)

@@ -586,4 +586,10 @@ reshard_serving(const struct shard *shard); /* shards that new clients may be gi
 /* Once per turn: goes on with stopping; true when the actor has ended. */
 void stop_not_yet(struct shard *shard); /* a session has come */
 bool stop_step(struct shard *shard);
+/* After a write command. One that has changed nothing waits too, since it vouches for another's change. */
+static inline void shard_hold_write(const struct shard *shard, struct session *session)
+{
+    if (shard->modes & SHARD_HOLDS_WRITES) holds_add(&session->holds, HOLD_FLUSH)->index = 0;
+}
+
 #endif

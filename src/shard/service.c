@@ -198,29 +198,42 @@ bool hooks_may_evict(const struct shard *shard, const struct partition *partitio
     return true;
 }
 
-enum hold_verdict hooks_judge_holds(struct shard *shard, struct session *session)
+static uint64_t find_newest_epoch(const struct shard *shard)
+{
+    CHECK(shard->hooked.newest_epoch);
+    return hooks_first(shard, shard->hooked.newest_epoch)->newest_epoch(shard);
+}
+
+enum hold_verdict hooks_judge_holds(struct shard *shard, struct session *session, uint64_t *newest_epoch)
 {
     struct holds *holds = &session->holds;
+    const bool has_written = holds_have(holds, HOLD_FLUSH);
+    if (has_written && !holds->of[HOLD_FLUSH].index) {
+        if (!*newest_epoch) *newest_epoch = find_newest_epoch(shard);
+        holds->of[HOLD_FLUSH].index = *newest_epoch;
+    }
     enum hold_verdict verdict = HOLD_PASSES;
     /* A reply that one service has given up must not wait for another, whose disk may hang. */
     for (unsigned left = holds->kinds & ~(1U << HOLD_FORWARDED); left && verdict != HOLD_FAILS;
          left &= left - 1) {
         const enum hold_kind kind = (enum hold_kind)__builtin_ctz(left);
+        if (kind == HOLD_FLUSH && verdict == HOLD_WAITS)
+            break; /* the judge of HOLD_COMMIT may yet raise it */
         const enum hold_verdict next = shard->judges[kind](shard, session, holds->of[kind]);
         if (next == HOLD_PASSES)
             holds_remove(holds, kind);
         else
             verdict = next;
     }
+    /* A transaction or script that has paused gets its epoch only when it ends. */
+    if (has_written && session->phase == SESSION_BEGUN) holds_add(holds, HOLD_FLUSH)->index = 0;
     return verdict;
 }
 
 void hooks_show_all(struct shard *shard, struct session *session)
 {
-    if (LIKELY(!(shard->modes & SHARD_HOLDS_REPLIES))) return;
-    CHECK(shard->hooked.newest_epoch);
-    holds_raise(&session->holds, HOLD_SYNC,
-                hooks_first(shard, shard->hooked.newest_epoch)->newest_epoch(shard));
+    if (UNLIKELY(shard->modes & SHARD_HOLDS_REPLIES))
+        holds_raise(&session->holds, HOLD_SYNC, find_newest_epoch(shard));
 }
 
 /* ---- reports ---- */

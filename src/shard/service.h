@@ -96,7 +96,7 @@ struct service {
     /* ctx is PUBLISH or SPUBLISH. True: the service has replied, and delivers the message later. */
     bool (*defer_message)(struct command_context *ctx, enum topic_kind kind);
     void (*published)(struct command_context *ctx, enum topic_kind kind); /* ... if none has done that */
-    uint64_t (*newest_epoch)(const struct shard *shard); /* in SHARD_HOLDS_REPLIES: no change is newer */
+    uint64_t (*newest_epoch)(const struct shard *shard);                  /* of the WAL: no change is newer */
 
     /* The error for all writes, a static string, or NULL. service_review_writes() asks it, active or not. */
     const char *(*write_error)(const struct shard *shard);
@@ -138,6 +138,7 @@ enum shard_mode {
     SHARD_IS_HOME = 1 << 7,       /* commands on home keys are routed to this node */
     /* Keys may be ranked wrongly for now: they are evicted only from a quarter above maxmemory. */
     SHARD_DEFERS_EVICTION = 1 << 8,
+    SHARD_HOLDS_WRITES = 1 << 9, /* the replies to write commands get HOLD_FLUSH */
 };
 
 void shard_set_mode(struct shard *shard, enum shard_mode mode, bool is_on);

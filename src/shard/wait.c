@@ -523,6 +523,7 @@ static void answer(struct shard *shard, struct session *session, const struct wa
             home_shown_raise(home_store_in(shard->node->partitions), holds_add(&session->holds, HOLD_COMMIT),
                              shown);
         if (w->command->flags & COMMAND_WRITE) session->logged = UINT64_MAX;
+        if (w->command->flags & COMMAND_WRITE) shard_hold_write(shard, session);
         if (shown.term && w->command->flags & COMMAND_WRITE) session->home_written = shown.index;
         if (!shown.term && w->command->flags & COMMAND_WRITE && !w->reply.errors)
             HOOKS_CALL_ALL(shard->node, client_was_served, shard, session);

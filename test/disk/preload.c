@@ -4,6 +4,8 @@
 #include "disk.h"
 
 #include <dlfcn.h>
+#include <errno.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <sys/uio.h>
 #include <unistd.h>
@@ -16,6 +18,23 @@ ssize_t pwritev(int fd, const struct iovec *slices, int count, off_t offset)
     return n > 0 && disk_wrote(fd, offset, offset + n) < 0 ? -1 : n;
 }
 
+/* Disk.suffering() makes these. */
+static bool suffers(const char *fault)
+{
+    char path[4096];
+    snprintf(path, sizeof path, "%s/%s", getenv("WEFT_DISK"), fault);
+    return access(path, F_OK) == 0;
+}
+
+int statvfs(const char *path, void *out);
+int statvfs(const char *path, void *out)
+{
+    int (*next)(const char *, void *);
+    *(void **)&next = dlsym(RTLD_NEXT, "statvfs");
+    while (suffers("hanging-statvfs")) usleep(1000);
+    return next(path, out);
+}
+
 int fsync(int fd)
 {
     return disk_sync(fd);
@@ -23,7 +42,9 @@ int fsync(int fd)
 
 int fdatasync(int fd)
 {
-    return disk_sync(fd);
+    if (!suffers("failing-syncs")) return disk_sync(fd);
+    errno = EIO;
+    return -1;
 }
 
 __attribute__((constructor)) static void begin(void)

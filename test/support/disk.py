@@ -23,6 +23,7 @@ from harness import Skip  # noqa: E402
 from server import ROOT  # noqa: E402
 
 PAGE = 4096
+QUICK_S = 0.05      # for so long after a quick write of the WAL, shards write it themselves
 
 
 def content(path):
@@ -101,6 +102,7 @@ class Disk:
         """No write ends during the block. With `first_file`, that begins with the first write to this file."""
         stalled = os.path.join(self.folder, 'stalled')
         path = os.path.join(self.folder, 'stall-' + first_file) if first_file else stalled
+        time.sleep(QUICK_S)
         os.mkdir(path)
         try:
             yield
@@ -109,6 +111,16 @@ class Disk:
                 os.rmdir(path)
             except FileNotFoundError:
                 os.rmdir(stalled)
+
+    @contextlib.contextmanager
+    def suffering(self, fault):
+        """'hanging-statvfs' or 'failing-syncs', with 'preload'."""
+        path = os.path.join(self.folder, fault)
+        os.mkdir(path)
+        try:
+            yield
+        finally:
+            os.rmdir(path)
 
     def cut_power(self, luck=0.0):
         """Whoever uses it has ended."""

@@ -108,7 +108,8 @@ static void cut(struct process *victim, enum fault fault, int ms)
 static void crash(struct process *victim, enum fault fault, int ms)
 {
     struct run *run = victim->run;
-    loads_note_crash(run, fault == BLACKOUT || count_nodes(run) < 3);
+    if (fault != KILL || run->plan.settings.log <= PLAN_SAVES || run->plan.settings.log == PLAN_LOGS)
+        loads_note_crash(run, fault == BLACKOUT || count_nodes(run) < 3);
     FOR_RUNNING(process, run) {
         if (process != victim && fault != BLACKOUT) continue;
         nemesis_crash(process, fault == KILL ? IO_SIM_KILL : IO_SIM_POWER_LOSS, false,

@@ -340,6 +340,8 @@ static void check_reply(struct process *m, const struct client_command *command,
             ledger_write(run, command->ids[i])->start < 0)
             run_fail(run, ORACLE_ONCE, NULL, "node %d acknowledges write %u, which has not run", m->id,
                      command->ids[i]);
+        else if (command->expects == EXPECTS_WRITE && command->ids[i])
+            copies_note_answer(run, ledger_write(run, command->ids[i]));
         if (command->tags[i] < 0) continue;
         if (command->sets_register) client_of(m)->written[command->tags[i]] = command->ids[i];
         if (command->expects == EXPECTS_REGISTER) check_own_write(m, command->tags[i], answer->numbers[i]);

@@ -3,7 +3,7 @@
  * The oracles:
  *  - `drop`: a node drops a partition only if other nodes have all of it, as durably as they keep anything.
  *    A copy counts as well if a fault has destroyed it, and the node cannot know that yet.
- *  - `durability`: a start finds what was durable.
+ *  - `durability`: a start finds what was durable, and after a kill every write that it had answered.
  *  - `restart`: nothing moves while nodes only restart within the grace.
  * It also keeps each tag's `owed`, which rest.c demands in the end. */
 #include "sim/apps/placement/placement.h"
@@ -134,6 +134,7 @@ static void lower_owed(struct run *run, int tag, const struct seen *lost)
         if (placed(m)->copies[tag].state == HOLDING_DROPS) continue;
         merge(&left, &placed(m)->copies[tag].live);
         merge(&left, &placed(m)->copies[tag].durable);
+        merge(&left, &placed(m)->copies[tag].answered);
     }
     for (int start = 0; start < NEMESIS_STARTS_MAX; start++)
         if (owed->times[start] > left.times[start] && owed->times[start] <= lost->times[start])
@@ -175,6 +176,16 @@ static void copies_look_at_log(struct process *m)
     }
 }
 
+void copies_note_answer(struct run *run, const struct ledger_write *write)
+{
+    const struct process *m = placement_of(run)->starts[write->start].process;
+    struct copy *copy = &placed(m)->copies[write->tag];
+    const bool still_has_it = m->up && placed(m)->start <= write->start && copy->state != HOLDING_DROPS &&
+                              write->time > copy->dropped_time;
+    if (still_has_it && run->plan.logs[m->index] > PLAN_SAVES && write->time > copy->answered.times[write->start])
+        copy->answered.times[write->start] = write->time;
+}
+
 static void look_at_copy(struct process *m, int tag, struct buffer *scratch)
 {
     struct run *run = m->run;
@@ -195,6 +206,9 @@ static void look_at_copy(struct process *m, int tag, struct buffer *scratch)
                  ", not %" PRIu64,
                  m->id, tag_at(run, tag)->name, placement_of(run)->starts[lacking].process->id,
                  now.times[lacking], copy->durable.times[lacking]);
+    if (!placed(m)->has_loaded && !seen_covers(&now, &copy->answered))
+        run_fail(run, ORACLE_DURABILITY, NULL, "node %d has started without writes of {%s} that it had answered",
+                 m->id, tag_at(run, tag)->name);
     if (!seen_covers(&now, &copy->live) && copy->state != HOLDING_DROPS)
         run_fail(run, ORACLE_DROP, NULL, "node %d has lost writes of {%s} without a handover", m->id,
                  tag_at(run, tag)->name);
@@ -224,12 +238,16 @@ static void destroy(struct process *m, int tag, struct seen *seen)
     *seen = (struct seen){0};
 }
 
-static void copies_process_ends(struct process *m)
+static void copies_process_ends(struct process *m, bool loses_power)
 {
+    /* A sync that fails may drop pages that were written. */
+    const bool keeps_pages = !loses_power && !nemesis_has_ailed(m->run, AILS_DISK, LONG_AGO_US) &&
+                             nemesis_of(m->run)->noise_until_us == LONG_AGO_US;
     for (int tag = 0; tag < placement_of(m->run)->tag_count; tag++) {
         struct copy *copy = &placed(m)->copies[tag];
         const struct seen lost = copy->live;
         if (!process_stores(m)) destroy(m, tag, &copy->live);
+        if (!keeps_pages) copy->answered = (struct seen){0};
         copy->live = (struct seen){0};
         copy->own_time = copy->dropped_time = 0;
         copy->state = HOLDING_SERVES;
@@ -241,7 +259,9 @@ static void copies_process_ends(struct process *m)
 static void copies_disk_is_wiped(struct process *m)
 {
     for (int tag = 0; tag < placement_of(m->run)->tag_count && process_stores(m); tag++) {
-        const struct seen lost = placed(m)->copies[tag].durable;
+        struct seen lost = placed(m)->copies[tag].durable;
+        merge(&lost, &placed(m)->copies[tag].answered);
+        placed(m)->copies[tag].answered = (struct seen){0};
         destroy(m, tag, &placed(m)->copies[tag].durable);
         lower_owed(m->run, tag, &lost);
     }
@@ -290,7 +310,7 @@ static void check_drop(struct process *m, int tag)
                  tag_at(run, tag)->name, placement_of(run)->starts[lacking].process->id);
     run->result.counts.checked[ORACLE_DROP]++;
     copy->own_time = 0;
-    copy->durable = (struct seen){0};
+    copy->durable = copy->answered = (struct seen){0};
     buffer_clear(&copy->unsynced);
     lower_owed(run, tag, &lost);
 }
@@ -395,7 +415,8 @@ static void note_new_origin(struct process *m)
 static void on_process(struct process *m, enum process_event event)
 {
     if (event == PROCESS_STARTED) note_start(m);
-    if ((event == PROCESS_CRASHES || event == PROCESS_STOPS) && m->up) copies_process_ends(m);
+    if ((event == PROCESS_CRASHES || event == PROCESS_STOPS) && m->up)
+        copies_process_ends(m, event == PROCESS_CRASHES && m->loses_power);
     if (event == PROCESS_WIPED) copies_disk_is_wiped(m);
 }
 

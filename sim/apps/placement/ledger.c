@@ -449,7 +449,7 @@ static bool note_write(struct view *view, uint32_t id, bool is_addition)
     if (write->start >= 0) run_fail(run, ORACLE_ONCE, NULL, "node %d executes write %u again", m->id, id);
     check_own_writes(view, before, time);
     *write = (struct ledger_write){
-        .start = start, .time = copy->own_time = time, .origin = crdt->origins->ids[crdt->self]};
+        .start = start, .tag = view->tag, .time = copy->own_time = time, .origin = crdt->origins->ids[crdt->self]};
     write->is_late = view->key == KEY_COUNTER && placement_of(run)->forgotten_living;
     run->result.counts.checked[ORACLE_ONCE]++;
     NOTE_TAG(run, view->tag, "  node %d makes write %u to key %u", m->id, id, view->key);

@@ -37,6 +37,7 @@ struct node_start {
 struct copy {
     struct seen live;       /* in memory, at the last look */
     struct seen durable;    /* at least this survives a power loss */
+    struct seen answered;   /* ... and this a kill */
     struct buffer encoded;  /* `live`, as the node exports it */
     struct buffer unsynced; /* of struct unsynced_vector, oldest first */
     uint64_t own_time;      /* of the newest write that this start has made, and has not dropped */
@@ -150,6 +151,7 @@ void clients_note_reset(struct run *run, int tag, uint32_t key);
 enum ledger_key { KEY_COUNTER, KEY_SET, KEY_HASH, KEY_LIST, KEY_EXPIRING, KEY_HOT, KEY_REGISTERS };
 struct ledger_write {
     int start;             /* on which it has run; -1: it has not */
+    int tag;
     uint64_t time, origin; /* of its dot */
     int64_t shown_us;      /* of the hot key: when a holder last had it as the value */
     bool is_late;          /* it was on its way to or from a node while that was forgotten */
@@ -159,6 +161,7 @@ struct ledger_write {
     uint32_t run;          /* of an increment: the first one in the same running sum */
     bool is_reset;         /* a removal at rest, after which no earlier write may show */
 };
+void copies_note_answer(struct run *run, const struct ledger_write *write);
 uint32_t ledger_new_id(struct run *run);
 struct ledger_write *ledger_write(const struct run *run, uint32_t id);
 bool ledger_is_newer(const struct run *run, uint32_t id, uint32_t other); /* by last-write-wins */

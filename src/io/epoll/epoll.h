@@ -127,6 +127,7 @@ void epoll_file_write(struct io_file *file, const struct io_slice *slices, int c
                       void *user);
 void epoll_file_store(struct io_file *file, const struct io_slice *slices, int count, uint64_t offset,
                       void *user);
+int64_t epoll_file_write_now(struct io_file *file, const struct io_slice *slices, int count, uint64_t offset);
 void epoll_file_sync(struct io_file *file, void *user);
 void epoll_file_forget(struct io_file *file, uint64_t offset, uint64_t len);
 void epoll_file_close(struct io_file *file, void *user);

@@ -97,6 +97,10 @@ void epoll_file_store(struct io_file *file, const struct io_slice *slices, int c
     r->result = posix_store(r->fd, slices, count, offset);
     put_done(epoll_of(file->io), r);
 }
+int64_t epoll_file_write_now(struct io_file *file, const struct io_slice *slices, int count, uint64_t offset)
+{
+    return posix_write(((struct epoll_file *)file)->fd, slices, count, offset);
+}
 void epoll_file_sync(struct io_file *file, void *user)
 {
     submit_file(file, file_operation(file, FILE_SYNC, user));

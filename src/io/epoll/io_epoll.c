@@ -223,6 +223,7 @@ static const struct io_ops epoll_ops = {
     .file_read = epoll_file_read,
     .file_write = epoll_file_write,
     .file_store = epoll_file_store,
+    .file_write_now = epoll_file_write_now,
     .file_sync = epoll_file_sync,
     .file_forget = epoll_file_forget,
     .file_close = epoll_file_close,

@@ -76,6 +76,7 @@ int64_t posix_read_all(int fd, void *buf, size_t len, uint64_t offset); /* short
 /* All, or -errno. Uses `slices` up; none of them is empty. */
 int64_t posix_write_all(int fd, struct iovec *slices, int count, uint64_t offset);
 /* ... and syncs. At most IO_FILE_SLICES_MAX. */
+int64_t posix_write(int fd, const struct io_slice *slices, int count, uint64_t offset);
 int64_t posix_store(int fd, const struct io_slice *slices, int count, uint64_t offset);
 void posix_forget(int fd, uint64_t offset, uint64_t len);
 

@@ -52,10 +52,15 @@ int64_t posix_write_all(int fd, struct iovec *slices, int count, uint64_t offset
     return done;
 }
 
-int64_t posix_store(int fd, const struct io_slice *slices, int count, uint64_t offset)
+int64_t posix_write(int fd, const struct io_slice *slices, int count, uint64_t offset)
 {
     struct iovec left[IO_FILE_SLICES_MAX];
-    int64_t done = posix_write_all(fd, left, slices_copy(left, slices, count), offset);
+    return posix_write_all(fd, left, slices_copy(left, slices, count), offset);
+}
+
+int64_t posix_store(int fd, const struct io_slice *slices, int count, uint64_t offset)
+{
+    int64_t done = posix_write(fd, slices, count, offset);
     return done >= 0 && fdatasync(fd) < 0 ? -errno : done;
 }
 

@@ -236,6 +236,7 @@ static const struct io_ops uring_ops = {
     .file_read = uring_file_read,
     .file_write = uring_file_write,
     .file_store = uring_file_store,
+    .file_write_now = uring_file_write_now,
     .file_sync = uring_file_sync,
     .file_forget = uring_file_forget,
     .file_close = uring_file_close,

@@ -203,6 +203,7 @@ void uring_file_write(struct io_file *file, const struct io_slice *slices, int c
                       void *user);
 void uring_file_store(struct io_file *file, const struct io_slice *slices, int count, uint64_t offset,
                       void *user);
+int64_t uring_file_write_now(struct io_file *file, const struct io_slice *slices, int count, uint64_t offset);
 void uring_file_sync(struct io_file *file, void *user);
 void uring_file_forget(struct io_file *file, uint64_t offset, uint64_t len);
 void uring_file_close(struct io_file *file, void *user);

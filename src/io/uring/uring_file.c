@@ -205,6 +205,10 @@ void uring_file_store(struct io_file *file, const struct io_slice *slices, int c
     op->result = posix_store(((struct uring_file *)file)->fd, slices, count, offset);
     submit(uring_of(file->io), op);
 }
+int64_t uring_file_write_now(struct io_file *file, const struct io_slice *slices, int count, uint64_t offset)
+{
+    return posix_write(((struct uring_file *)file)->fd, slices, count, offset);
+}
 void uring_file_sync(struct io_file *file, void *user)
 {
     operation(file, STEP_SYNC, NULL, 0, 0, user);

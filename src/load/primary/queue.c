@@ -31,17 +31,6 @@ static char *extend(struct follow_queue *queue, struct shard *shard, size_t len)
     return window->at - len;
 }
 
-/* The WAL needs the same disk. */
-static bool file_has_room(const struct follow_queue *queue, struct shard *shard, const char *directory,
-                          size_t len)
-{
-    const uint64_t bytes = queue->file.bytes + len;
-    if (bytes > (uint64_t)shard_config(shard)->repl_backlog_disk_size) return false;
-    if (bytes / WINDOW_BYTES == queue->file.bytes / WINDOW_BYTES) return true;
-    const int64_t free_bytes = io_disk_free(shard_io(shard), directory);
-    return free_bytes < 0 || bytes <= (uint64_t)free_bytes;
-}
-
 static void close_file(struct follow_queue *queue)
 {
     spill_free(&queue->file);
@@ -49,7 +38,7 @@ static void close_file(struct follow_queue *queue)
 }
 
 bool follow_queue_push(struct follow_queue *queue, struct shard *shard, const char *directory,
-                       struct slice bytes)
+                       int64_t free_bytes, struct slice bytes)
 {
     struct spill *file = &queue->file;
     if (queue->has_lost) return false;
@@ -60,8 +49,10 @@ bool follow_queue_push(struct follow_queue *queue, struct shard *shard, const ch
         if (room) memcpy(room, bytes.ptr, bytes.len);
         return room != NULL;
     }
-    if (file->error || spill_is_behind(file) || !file_has_room(queue, shard, directory, bytes.len))
+    const int64_t end = (int64_t)(file->bytes + bytes.len);
+    if (file->error || spill_is_behind(file) || end > shard_config(shard)->repl_backlog_disk_size)
         return false;
+    if (free_bytes >= 0 && end > free_bytes) return false; /* the WAL needs the same disk */
     queue->has_lost = !spill_append(file, bytes.ptr, bytes.len);
     if (!queue->has_lost) spill_write_behind(file, shard_io(shard), directory);
     return !queue->has_lost;

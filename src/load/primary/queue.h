@@ -23,7 +23,7 @@ struct follow_queue {
 
 /* False: there is no room now. The file grows up to repl-backlog-disk-size, or half the free space. */
 bool follow_queue_push(struct follow_queue *queue, struct shard *shard, const char *directory,
-                       struct slice bytes);
+                       int64_t free_bytes, struct slice bytes);
 /* Gives a starved reader more of the file, if there is any. SPILL_UNREADABLE is also for lack of memory. */
 enum spill_result follow_queue_refill(struct follow_queue *queue, struct shard *shard);
 void follow_queue_free(struct follow_queue *queue, struct shard *shard);

@@ -122,7 +122,9 @@ static bool stream(const struct loader *loader, struct primary_source *source)
 {
     const struct slice bytes = primary_link_input(&source->link);
     if (bytes.len) source->link.stream_awaited_us = 0;
-    if (!follow_queue_push(&source->queue, loader->shard, loader_directory(loader), bytes)) return false;
+    if (!follow_queue_push(&source->queue, loader->shard, loader_directory(loader), loader_free_bytes(loader),
+                           bytes))
+        return false;
     primary_link_consume(&source->link, bytes.len);
     source->received.offset += (int64_t)bytes.len;
     return true;

@@ -348,6 +348,7 @@ bool backup_begin(struct node *node)
     struct log *log = node->log;
     struct backup *b = calloc(1, sizeof *b);
     int error = -ENOMEM;
+    if (!b) atomic_store(&log->report.backup_failed, true);
     if (!b) return false;
     b->node = node;
     b->is_extended = atomic_load(&log->backs_up_extended);

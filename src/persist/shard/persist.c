@@ -289,12 +289,26 @@ static enum hold_verdict await_news(struct shard *shard)
 }
 
 /* After a failure nobody knows what a restart would find, so no reply would be true. */
+static enum hold_verdict judge_flush(struct shard *shard, struct session *session, struct watermark epoch)
+{
+    struct log *log = shard_node(shard)->log;
+    if (atomic_load(&shard_node(shard)->units_are_void)) return HOLD_FAILS;
+    if (epoch.index <= atomic_load(&log->flushed) || MUTANT(answers_before_flush)) return HOLD_PASSES;
+    const bool promises = atomic_load(&log->promises); /* first: a failure ends it */
+    if (atomic_load(&log->error)) return HOLD_FAILS;
+    if (!promises) return HOLD_PASSES;
+    if (!atomic_load(&log->has_base)) return await_news(shard);
+    if (log_flush(log, epoch.index)) return HOLD_PASSES;
+    own_state(shard)->wakes_log = true;
+    return await_news(shard);
+}
+
 static enum hold_verdict judge_sync(struct shard *shard, struct session *session, struct watermark epoch)
 {
     struct log *log = shard_node(shard)->log;
     if (epoch.index <= atomic_load(&log->durable) || MUTANT(answers_at_once)) return HOLD_PASSES;
     if (atomic_load(&log->error)) return HOLD_FAILS;
-    if (!own_state(shard)->gates) return HOLD_PASSES;
+    if (!own_state(shard)->gates) return judge_flush(shard, session, epoch);
     own_state(shard)->wakes_log = true;
     return await_news(shard);
 }
@@ -383,10 +397,19 @@ bool persist_follows(const struct shard *shard)
     return own_state(shard)->follows;
 }
 
+/* Under `always` a write has HOLD_SYNC for its own epoch, and a later one would cost it another sync. */
+static void choose_holds(struct shard *shard)
+{
+    const struct config *config = shard_config(shard);
+    const bool awaits_sync = own_state(shard)->gates && config->appendfsync == CONFIG_FSYNC_ALWAYS;
+    shard_set_mode(shard, SHARD_HOLDS_WRITES, shard_node(shard)->log && config->appendonly && !awaits_sync);
+}
+
 static void hold_replies(struct shard *shard, bool holds)
 {
     own_state(shard)->gates = holds;
     shard_set_mode(shard, SHARD_HOLDS_REPLIES, holds);
+    choose_holds(shard);
 }
 
 static void start(struct shard *shard)
@@ -403,6 +426,7 @@ static void start(struct shard *shard)
     }
     service_set_active(shard, &persist_service, true);
     shard_set_mode(shard, SHARD_IS_WOKEN, true);
+    choose_holds(shard);
     atomic_fetch_or(&log->lanes_used, bit(shard));
     atomic_fetch_or(&log->alive, bit(shard));
 }
@@ -431,6 +455,13 @@ static void answer_shutdown(struct shard *shard, struct waiter *waiter)
         wait_answer_now(shard, waiter, "-" PERSIST_NO_STOP "\r\n");
 }
 
+static const char *reply_to_save(struct log *log)
+{
+    if (atomic_load(&log->report.image_failed)) return "-ERR\r\n";
+    if (!atomic_load(&log->backs_up) || !atomic_load(&log->report.backup_failed)) return "+OK\r\n";
+    return "-ERR The snapshot is saved, but " BACKUP_FILE " of save-rdb is not. See the server log\r\n";
+}
+
 /* Commands that wait for it: WAITAOF, SAVE, SHUTDOWN. */
 static void answer_waiters(struct shard *shard, struct persist_shard *own)
 {
@@ -453,8 +484,7 @@ static void answer_waiters(struct shard *shard, struct persist_shard *own)
         else if (wants->needs_wal)
             own->awaits_log |= !copies_answer_if_enough(shard, s);
         else if (wants->image && (int32_t)(done - wants->image) >= 0)
-            wait_answer_now(shard, s->waiter,
-                            atomic_load(&log->report.image_failed) ? "-ERR\r\n" : "+OK\r\n");
+            wait_answer_now(shard, s->waiter, reply_to_save(log));
         else
             own->awaits_log |= wants->image != 0;
     }
@@ -578,8 +608,7 @@ void persist_look(struct shard *shard)
     struct node *node = own->node;
     struct log *log = node->log;
     if (!log) return;
-    const uint32_t old_news = own->news;
-    own->news = atomic_load(&log->news);
+    const uint32_t news = atomic_load(&log->news);
     bool resumes = is_about_to_resume(log);
     bool follows = (resumes || atomic_load_explicit(&log->follows, memory_order_relaxed)) &&
                    !shard_has_mode(shard, SHARD_LOADING);
@@ -587,7 +616,9 @@ void persist_look(struct shard *shard)
     look_at_limits(shard, own, log); /* first: when writes are accepted again, answers wait already */
     bool gates = (resumes || atomic_load_explicit(&log->gates, memory_order_relaxed)) &&
                  !shard_has_mode(shard, SHARD_LOADING);
-    if (UNLIKELY(gates || own->gates)) hold_replies(shard, gates);
+    const bool has_news = news != own->news || gates != own->gates;
+    own->news = news;
+    if (UNLIKELY(gates != own->gates)) hold_replies(shard, gates);
     /* Before it looks: what comes after that is told. */
     if (UNLIKELY(own->awaits_log || own->holds_replies || backpressure_has_waiters(shard)))
         atomic_fetch_or(&node->log_waiters, bit(shard));
@@ -595,8 +626,7 @@ void persist_look(struct shard *shard)
     if (UNLIKELY(atomic_load_explicit(&node->last_image, memory_order_relaxed) != 0) &&
         shard_index(shard) == 0)
         persist_look_at_stop(shard);
-    if (LIKELY(!own->holds_replies) || (own->news == old_news && own->gates && !atomic_load(&node->stop)))
-        return;
+    if (LIKELY(!own->holds_replies) || !has_news) return;
     own->holds_replies = false;
     service_retry_replies(shard);
 }
@@ -698,9 +728,11 @@ const struct service persist_service = {
     .sink = &wal_sink,
     .judges = {[HOLD_SNAPSHOT] = judge_snapshot,
                [HOLD_NEEDED_SNAPSHOT] = judge_needed_snapshot,
-               [HOLD_SYNC] = judge_sync},
+               [HOLD_SYNC] = judge_sync,
+               [HOLD_FLUSH] = judge_flush},
     .start = start,
     .stop = stop,
+    .configure = choose_holds,
     .absorb = absorb,
     .client_waits = client_waits,
     .is_durable = persist_is_durable,
@@ -776,6 +808,10 @@ uint32_t persist_configure(struct node *node, const struct config *config, bool 
 {
     struct log *log = node->log;
     if (!log) return 0;
+    /* Asked first, or the WAL could begin a snapshot of its own, and this would be a second one. */
+    const bool begins =
+        config->appendonly && !atomic_load(&log->wanted) && atomic_load(&log->rest_asked) % 2 == 0;
+    uint32_t snapshot = begins && !moves ? log_ask_image(log) : 0;
     atomic_store(&log->wanted, persist_logs(config));
     bool is_spool = persist_logs(config) && !config->appendonly;
     atomic_store(&log->fsync, is_spool ? CONFIG_FSYNC_NO : (int)config->appendfsync);
@@ -787,7 +823,7 @@ uint32_t persist_configure(struct node *node, const struct config *config, bool 
     /* Who asked for it is answered when all shards have been here: from then on answers wait. */
     if (config->appendonly && config->appendfsync == CONFIG_FSYNC_ALWAYS && atomic_load(&log->has_base))
         atomic_store(&log->gates, true);
-    uint32_t snapshot = moves ? move(node, config) : 0;
+    if (moves) snapshot = move(node, config);
     log_wake(log);
     return snapshot;
 }
@@ -922,9 +958,11 @@ void persist_stop(struct node *node)
 {
     if (!node->log) return;
     if (node->archive) archive_stop(node->archive, !load_is_under_way(node));
+    const bool had_failed = atomic_load(&node->log->error); /* then the stop has saved, or was told not to */
     atomic_store(&node->log->stop, true);
     log_wake(node->log);
     node->host.log_join(node->host.context, node->log);
+    if (!had_failed && atomic_load(&node->log->error)) node->exit_status = 1;
     if (node->archive) node->host.archive_join(node->host.context, node->archive);
 }
 

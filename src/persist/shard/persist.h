@@ -9,7 +9,8 @@
  * A cluster member writes its replicated state instead of these records (crdt/journal/journal.h).
  *
  * Replies: while log->gates is on, what shows a partition's data waits until that partition's last epoch is
- * durable: reads as well, or a client could tell of something that a crash takes back.
+ * durable: reads as well, or a client could tell of something that a crash takes back. Otherwise the replies to
+ * writes wait until the WAL has been written (log_flush()).
  *
  * Images: each shard writes out the partitions that it keeps house for, some at a time between its clients'
  * turns; what changes there meanwhile, whoever holds it, is told to the image. */
@@ -43,7 +44,7 @@ static inline bool persist_is_on(const struct config *config)
     return config->save_count > 0 || persist_logs(config);
 }
 /* After a CONFIG SET, by every shard; `moves`, by one of them: `dir` is another one. Returns the snapshot
- * that brings the data there (HOLD_NEEDED_SNAPSHOT), or 0. */
+ * that brings the data there, or with which a WAL begins (HOLD_NEEDED_SNAPSHOT); or 0. */
 uint32_t persist_configure(struct node *node, const struct config *config, bool moves);
 /* Before a CONFIG SET takes effect: can the data be kept in next->dir? False: `reason`. */
 bool persist_prepare_move(struct shard *shard, const struct config *next, char reason[CONFIG_ERROR_MAX]);

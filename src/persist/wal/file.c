@@ -47,7 +47,7 @@ void log_file_done(struct log *log, struct log_file *file, int64_t result)
 
 static void write_some(struct log *log, struct log_file *file);
 
-static void wrote(struct log *log, struct log_file *file, int64_t result)
+static void drop_written(struct log *log, struct log_file *file, int64_t result)
 {
     for (; file->writing; file->writing--) {
         struct log_chunk *chunk = file->chunks.first;
@@ -57,7 +57,12 @@ static void wrote(struct log *log, struct log_file *file, int64_t result)
     }
     if (result < 0) log_chunks_free(&log->epochs, &file->chunks);
     if (!file->chunks.first) file->chunks.last = NULL;
-    if (result >= 0 && file->chunks.first)
+}
+
+static void wrote(struct log *log, struct log_file *file, int64_t result)
+{
+    drop_written(log, file, result);
+    if (file->chunks.first)
         write_some(log, file);
     else
         end(log, file, result);
@@ -77,10 +82,9 @@ static bool load_first(struct log *log, struct log_file *file)
     return false;
 }
 
-static void write_some(struct log *log, struct log_file *file)
+/* Makes blocks of the first chunks, as many as `writing` then says. True: they are all. */
+static bool seal_some(struct log *log, struct log_file *file, struct io_slice slices[IO_FILE_SLICES_MAX])
 {
-    if (file->chunks.first->spilled && !load_first(log, file)) return;
-    struct io_slice slices[IO_FILE_SLICES_MAX];
     int64_t time_ms = io_realtime_us(log->io) / 1000;
     int count = 0;
     uint64_t bytes = 0;
@@ -96,8 +100,31 @@ static void write_some(struct log *log, struct log_file *file)
         bytes += slices[count++].len;
     }
     file->writing = (unsigned)count;
+    return !chunk;
+}
+
+static void write_some(struct log *log, struct log_file *file)
+{
+    if (file->chunks.first->spilled && !load_first(log, file)) return;
+    struct io_slice slices[IO_FILE_SLICES_MAX];
+    const bool stores = seal_some(log, file, slices) && file->stores;
     ask(log, file, NULL, wrote);
-    (file->stores && !chunk ? io_file_store : io_file_write)(file->file, slices, count, file->bytes, file);
+    (stores ? io_file_store : io_file_write)(file->file, slices, (int)file->writing, file->bytes, file);
+}
+
+int64_t log_file_write_now(struct log *log, struct log_file *file)
+{
+    int64_t result = 0;
+    DCHECK(!file->writing && !file->awaits_spill);
+    if (!file->step) tell_wait(log, file, log->now_us);
+    while (file->chunks.first && !file->chunks.first->spilled) {
+        struct io_slice slices[IO_FILE_SLICES_MAX];
+        seal_some(log, file, slices);
+        result = io_file_write_now(file->file, slices, (int)file->writing, file->bytes);
+        drop_written(log, file, result);
+    }
+    if (!file->step) tell_wait(log, file, 0);
+    return result;
 }
 
 void log_file_poll(struct log *log, struct log_file *file)

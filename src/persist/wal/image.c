@@ -203,8 +203,8 @@ static bool needs_base(struct log *log)
 
 static void begin(struct log *log)
 {
-    if (log->state != LOG_ON || log->ends || log->segment.then ||
-        !(log_image_is_asked(log) || needs_base(log)))
+    if (log->state != LOG_ON || log->ends || !(log_image_is_asked(log) || needs_base(log)) ||
+        !log_prepare_rotation(log))
         return;
     log->image_ticket = atomic_load(&log->image_asked);
     log->image_partitions = 0;

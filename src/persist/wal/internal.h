@@ -17,6 +17,8 @@ void log_file_write_again(struct log *log, struct log_file *file, struct slice b
 void log_file_write(struct log *log, struct log_file *file, log_then *then);
 /* ... and syncs: io_file_store(). */
 void log_file_store(struct log *log, struct log_file *file, log_then *then);
+/* On this thread, also during a sync, up to the first chunk that is spilled. Negative: -errno. */
+int64_t log_file_write_now(struct log *log, struct log_file *file);
 void log_file_poll(struct log *log, struct log_file *file); /* often, while it `awaits_spill` */
 void log_file_sync(struct log *log, struct log_file *file, log_then *then);
 /* Behind its end, which stays where it is. */
@@ -60,6 +62,7 @@ void log_set_synced(struct log *log, uint64_t epoch);
 void log_fail(struct log *log, const char *what, int64_t error);
 void log_say(struct log *log, enum config_log level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
+bool log_prepare_rotation(struct log *log); /* false: ask again after the segment's next operation */
 /* Ends the segment and begins the next one; nothing is under way there. */
 void log_rotate(struct log *log, log_then *then);
 

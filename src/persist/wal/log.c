@@ -30,6 +30,7 @@
 #define SPILL_US      200  /* ... at a temporary file that the helper is reading */
 #define IDLE_US       1000000
 #define OFF_US        60000000
+#define QUICK_US      10000 /* a write that takes longer has waited for the disk */
 
 void log_say(struct log *log, enum config_log level, const char *format, ...)
 {
@@ -65,6 +66,7 @@ void log_set_synced(struct log *log, uint64_t epoch)
     const struct log_view view = {log->place.segment, log->place.bytes,       log->synced_number,
                                   log->base.number,   log->place.image_bytes, log->segment_bytes};
     notice_write(log->view, &view, sizeof view);
+    atomic_store(&log->flushed, log->written);
     atomic_store(&log->durable, epoch);
     log->host.changed(log->host.context);
     struct io *waiter = atomic_exchange(&log->sync_waiter, NULL);
@@ -103,6 +105,15 @@ void log_fail(struct log *log, const char *what, int64_t error)
     log->host.changed(log->host.context);
 }
 
+/* True: there was one. */
+static bool report_fault(struct log *log)
+{
+    const struct log_fault fault = log->fault;
+    log->fault = (struct log_fault){0};
+    if (fault.error) log_fail(log, fault.what, fault.error);
+    return fault.error != 0;
+}
+
 /* ---- segments ---- */
 
 void log_tell_size(struct log *log)
@@ -111,19 +122,26 @@ void log_tell_size(struct log *log)
                           memory_order_relaxed);
 }
 
-/* All that is in the segment is on the disk. */
+static void cover_written(struct log *log)
+{
+    DCHECK(!log->segment.chunks.first);
+    log->covered = (struct log_covered){log->written, log->segment.next_number - 1, log->segment.bytes, 0};
+}
+
+/* What is covered is on the disk. */
 static void note_place(struct log *log)
 {
     log_tell_size(log);
-    log->synced_number = log->segment.next_number - 1;
+    log->synced_number = log->covered.number;
     log->place.segment = log->segment.name;
-    log->place.bytes = log->segment.bytes;
+    log->place.bytes = log->covered.bytes;
 }
 
 static void named(struct log *log, int64_t result)
 {
     log_then *then = log->rotated;
     log->rotated = NULL;
+    cover_written(log);
     note_place(log);
     then(log, result);
 }
@@ -177,13 +195,26 @@ static void last_is_synced(struct log *log, int64_t result)
 static void begin_sync(struct log *log, log_then *then)
 {
     log->sync_began_us = log->now_us;
+    cover_written(log);
     log_file_sync(log, &log->segment, then);
+}
+
+/* Replies wait for a rotation, but not for this sync, which leaves that little to do. */
+bool log_prepare_rotation(struct log *log)
+{
+    if (log->segment.then || log->segment.chunks.first) return false;
+    if (log->is_presynced || log->segment.bytes - log->place.bytes <= TAKE_BYTES) return true;
+    log->is_presynced = true;
+    begin_sync(log, synced);
+    return false;
 }
 
 void log_rotate(struct log *log, log_then *then)
 {
     if (log->state == LOG_ON) log->rotates_us = log->now_us; /* else changes wait since the run began */
     log->rotated = then;
+    log->is_presynced = false;
+    cover_written(log);
     if (MUTANT(segment_left_unsynced))
         last_is_synced(log, 0);
     else
@@ -210,10 +241,17 @@ static bool has_lost(struct log *log)
     return lost;
 }
 
+static void note_written(struct log *log)
+{
+    log->written = log->taken;
+    if (log->has_base) atomic_store_explicit(&log->flushed, log->written, memory_order_release); /* L5 */
+}
+
 /* Ends the epoch. True: log->segment.chunks are its units. */
 static bool take(struct log *log)
 {
     struct log_chunks units = {0};
+    DCHECK(!log->segment.chunks.first && !log->fault.error);
     if (!log_lanes_take(&log->epochs, log->lanes, lane_count(log), &log->ended, &units)) return false;
     log->taken = log->ended;
     log->ended = 0;
@@ -222,12 +260,11 @@ static bool take(struct log *log)
     log->is_active = units.first != NULL;
     if (has_lost(log) && log->state == LOG_ON) {
         log_chunks_free(&log->epochs, &units);
-        log_fail(log, "cannot buffer a change", -ENOMEM);
+        log->fault = (struct log_fault){"cannot buffer a change", -ENOMEM};
         return false;
     }
     if (!units.first) {
-        log->written = log->taken;
-        if (!log->unsynced_us && log->state == LOG_ON) log_set_synced(log, log->taken);
+        note_written(log);
         return false;
     }
     int64_t bytes = 0;
@@ -242,19 +279,66 @@ static bool take(struct log *log)
     log->segment.chunks = units;
     log->spares.last_write_bytes = (uint64_t)bytes;
     if (!log->unsynced_us) log->unsynced_us = since_us;
+    if (!log->covered.later_us) log->covered.later_us = since_us;
     return true;
 }
 
 static void wrote(struct log *log, int64_t result)
 {
-    log->written = log->taken;
+    if (result < 0) log_fail(log, "cannot write the segment", result);
+    note_written(log);
     log_tell_size(log);
     log->host.changed(log->host.context); /* who waits for room */
-    if (result < 0)
-        log_fail(log, "cannot write the segment", result);
-    else if (MUTANT(durable_when_written))
-        log_set_synced(log, log->written);
+    if (MUTANT(durable_when_written)) log_set_synced(log, log->written);
 }
+
+/* ---- flushes, for which replies wait ---- */
+
+static bool may_flush(const struct log *log)
+{
+    const struct log_file *file = &log->segment;
+    if (log->state != LOG_ON || log->ends || log->fault.error) return false;
+    return (!file->then || file->then == synced) && !(file->chunks.first && file->chunks.first->spilled);
+}
+
+/* More than `most_bytes`, and what is spilled, stays in segment.chunks. */
+static void flush(struct log *log, uint64_t most_bytes)
+{
+    if ((!log->segment.chunks.first && !take(log)) || log->spares.last_write_bytes > most_bytes) return;
+    const int64_t result = log_file_write_now(log, &log->segment);
+    log->quick_until_us = io_monotonic_us(log->io) < log->now_us + QUICK_US ? log->now_us + TAKE_US : 0;
+    log_tell_size(log);
+    if (result < 0)
+        log->fault = (struct log_fault){"cannot write the segment", result};
+    else if (!log->segment.chunks.first)
+        note_written(log);
+}
+
+/* A write to the page cache costs a tenth of waking the actor. It can still wait for the disk: when the file
+ * system is syncing, or has too many dirty pages. The actor takes that risk, as it does after a pause. */
+bool log_flush(struct log *log, uint64_t epoch)
+{
+    if (io_mutex_try(&log->lock)) {
+        log->now_us = io_monotonic_us(log->io);
+        const bool is_disk_idle = !log->segment.then && !log->image.then && !log->trash.file.then;
+        const bool has_room = log->segment.bytes < log_segment_bytes(log);
+        if (may_flush(log))
+            flush(log, is_disk_idle && has_room && log->now_us < log->quick_until_us ? TAKE_BYTES : 0);
+        io_mutex_unlock(&log->lock);
+    }
+    if (atomic_load(&log->flushed) >= epoch) return true;
+    atomic_store(&log->is_flush_asked, true);
+    return false;
+}
+
+static void flush_if_asked(struct log *log)
+{
+    if (!may_flush(log) || !atomic_exchange(&log->is_flush_asked, false)) return;
+    flush(log, UINT64_MAX);
+    if (!report_fault(log)) log->host.changed(log->host.context);
+}
+
+/* ---- syncs ---- */
 
 /* Memory that the next bytes can use: new pages cost more than writing to them. Under "always" old segments
  * stay, as they are written to again: a write into a part of a page that is not there has to read it. */
@@ -270,7 +354,7 @@ uint64_t log_forget_read(const struct log *log, struct io_file *segment, uint64_
 static void forget_synced(struct log *log)
 {
     if (atomic_load(&log->kept_from) == LOG_KEEPS_NOTHING)
-        log->forgotten = log_forget_read(log, log->segment.file, log->forgotten, log->segment.bytes);
+        log->forgotten = log_forget_read(log, log->segment.file, log->forgotten, log->place.bytes);
 }
 
 static void synced(struct log *log, int64_t result)
@@ -282,12 +366,13 @@ static void synced(struct log *log, int64_t result)
         log_fail(log, "cannot sync the segment", result);
         return;
     }
+    if (MUTANT(sync_covers_later_writes) && !log->segment.chunks.first) cover_written(log);
     note_place(log);
     forget_synced(log);
-    log->unsynced_us = 0;
+    log->unsynced_us = log->covered.later_us;
     atomic_fetch_add_explicit(&log->report.syncs, 1, memory_order_relaxed);
     atomic_fetch_add_explicit(&log->report.sync_us, (uint64_t)log->sync_us, memory_order_relaxed);
-    log_set_synced(log, log->written);
+    log_set_synced(log, log->covered.epoch);
     if (atomic_load_explicit(&log->gates, memory_order_relaxed) &&
         log->sync_us > atomic_load_explicit(&log->report.slowest_sync_us, memory_order_relaxed))
         atomic_store_explicit(&log->report.slowest_sync_us, log->sync_us, memory_order_relaxed);
@@ -322,6 +407,7 @@ static void stored(struct log *log, int64_t result)
 {
     if (MUTANT(failed_sync_counts)) result = 0;
     wrote(log, result);
+    cover_written(log);
     if (result >= 0) synced(log, 0);
 }
 
@@ -358,6 +444,7 @@ static void write_units(struct log *log)
 /* There is no run: units of shards that have not heard of it yet are dropped. */
 static void drop_units(struct log *log)
 {
+    log_chunks_free(&log->epochs, &log->segment.chunks);
     take(log);
     log->written = log->taken; /* the next run's image has them */
     log_chunks_free(&log->epochs, &log->segment.chunks);
@@ -375,8 +462,12 @@ static void flow(struct log *log, bool looks)
         drop_units(log);
         return;
     }
+    if (file->chunks.first) { /* that a flush has left */
+        write_units(log);
+        return;
+    }
     if (file->bytes >= log_segment_bytes(log)) {
-        log_rotate(log, went_on);
+        if (log_prepare_rotation(log)) log_rotate(log, went_on);
         return;
     }
     if (syncs_at_once(log)) {
@@ -389,8 +480,12 @@ static void flow(struct log *log, bool looks)
     bool takes = looks || log->ended || syncs_at_once(log) || log->now_us >= log->taken_us + log->take_us;
     if (takes && take(log))
         write_units(log);
-    else if (log->state == LOG_ON && sync_is_due(log))
+    else if (report_fault(log))
+        return;
+    else if (sync_is_due(log))
         begin_sync(log, synced);
+    else if (!log->unsynced_us && log->written > log->synced)
+        log_set_synced(log, log->written);
 }
 
 /* ---- runs ---- */
@@ -618,7 +713,7 @@ static void steer(struct log *log)
     case LOG_ASKS:
         if (!needed && !(log->goes_on && all_follow(log))) /* else there may be changes to keep */
             rest(log);
-        else if (all_follow(log) && !log->segment.then && !log->image.then && !log->image.file)
+        else if (all_follow(log) && !log->segment.file && !log->image.then && !log->image.file)
             begin_run(log);
         return;
     case LOG_FAILED:
@@ -647,10 +742,12 @@ void log_set_gates(struct log *log)
     int64_t since_us = oldest_us(log);
     bool is_late = fsync == CONFIG_FSYNC_EVERYSEC && since_us && log->now_us >= since_us + LATE_US &&
                    !MUTANT(late_syncs_unseen);
-    bool gates = is_on(&log->wanted) && !log_rests(log) &&
-                 (log->has_base ? fsync == CONFIG_FSYNC_ALWAYS || is_late : log->is_strict || log->is_moving);
-    if (gates == is_on(&log->gates)) return;
+    const bool promises =
+        is_on(&log->wanted) && !log_rests(log) && (log->has_base || log->is_strict || log->is_moving);
+    const bool gates = promises && (!log->has_base || fsync == CONFIG_FSYNC_ALWAYS || is_late);
+    if (gates == is_on(&log->gates) && promises == is_on(&log->promises)) return;
     if (gates && is_late) atomic_fetch_add_explicit(&log->report.late, 1, memory_order_relaxed);
+    atomic_store(&log->promises, promises);
     atomic_store(&log->gates, gates);
     log->host.changed(log->host.context);
 }
@@ -679,12 +776,17 @@ static int64_t next_look(const struct log *log)
 
 int64_t log_lie_down(struct log *log)
 {
-    if (log->segment.then || (log->is_active && !syncs_at_once(log))) return next_look(log);
-    atomic_store(&log->epochs.asleep, true);
-    flow(log, true); /* what came before that was seen */
-    if (log->segment.then || log->ended || log->gathers) atomic_store(&log->epochs.asleep, false);
-    if (!log->is_active) log_epochs_free(&log->epochs);
-    return next_look(log);
+    io_mutex_lock(&log->lock);
+    if (report_fault(log)) log->looks_again = true;
+    if (!log->segment.then && (!log->is_active || syncs_at_once(log))) {
+        atomic_store(&log->epochs.asleep, true);
+        flow(log, true); /* what came before that was seen */
+        if (log->segment.then || log->ended || log->gathers) atomic_store(&log->epochs.asleep, false);
+        if (!log->is_active) log_epochs_free(&log->epochs);
+    }
+    const int64_t until_us = next_look(log);
+    io_mutex_unlock(&log->lock);
+    return until_us;
 }
 
 static void take_images(struct log *log)
@@ -703,14 +805,14 @@ static void note_resumed(struct log *log, uint32_t rests)
     log->host.changed(log->host.context);
 }
 
-bool log_get_up(struct log *log, int64_t until_us)
+static bool step(struct log *log, const struct io_completion *completions, int count)
 {
-    struct io_completion completions[16];
-    int count = io_wait(log->io, until_us, completions, 16);
     atomic_store(&log->epochs.asleep, false);
     log->now_us = io_monotonic_us(log->io);
+    report_fault(log);
     for (int i = 0; i < count; i++) log_file_done(log, completions[i].user, completions[i].result);
     log_file_poll(log, &log->segment);
+    flush_if_asked(log);
     log->looks_again = false;
     take_images(log);
     uint32_t rests = atomic_load(&log->rest_asked);
@@ -730,10 +832,19 @@ bool log_get_up(struct log *log, int64_t until_us)
     return false;
 }
 
+bool log_get_up(struct log *log, int64_t until_us)
+{
+    struct io_completion completions[16];
+    const int count = io_wait(log->io, until_us, completions, 16);
+    io_mutex_lock(&log->lock);
+    const bool goes_on = step(log, completions, count);
+    io_mutex_unlock(&log->lock);
+    return goes_on;
+}
+
 void log_run(void *argument)
 {
     struct log *log = argument;
-    log->now_us = io_monotonic_us(log->io);
     while (log_get_up(log, log_lie_down(log))) {
     }
 }
@@ -802,6 +913,7 @@ struct log *log_create(const struct log_host *host, struct io *io, const char *d
     memset(log, 0, sizeof *log);
     log->host = *host;
     log->io = io;
+    io_mutex_init(&log->lock);
     snprintf(log->folder, sizeof log->folder, "%s%s" LOG_FOLDER, dir, dir[0] ? "/" : "");
     atomic_init(&log->report.image_took_s, -1);
     log->segment_bytes = SEGMENT_BYTES;
@@ -812,6 +924,7 @@ struct log *log_create(const struct log_host *host, struct io *io, const char *d
     atomic_init(&log->wanted, wanted);
     atomic_init(&log->follows, wanted);
     atomic_init(&log->gates, wanted);
+    atomic_init(&log->promises, wanted);
     log_go_on_from(log, place);
     return log;
 }

@@ -16,14 +16,17 @@
  *     its image.
  *  L4 After a failed write or sync nothing of that run is trusted again: writes are refused until a new run
  *     has its image.
+ *  L5 `flushed` rises as `durable` does, but needs no sync: that epoch survives the death of the process.
  *
- * Threading: shards use their lane, the atomics and what is declared for them below; the rest is the actor's.
+ * Threading: shards use their lane, the atomics and what is declared for them below. The rest is under `lock`,
+ * which the actor holds unless it sleeps, and which a shard only tries, in log_flush().
  * Tests: test/unit/persist/log_test.c, test/blackbox/persistence/persistence_test.py. */
 #ifndef WEFT_PERSIST_WAL_LOG_H
 #define WEFT_PERSIST_WAL_LOG_H
 
 #include "base/notice.h"
 #include "config/config.h"
+#include "io/mutex.h"
 #include "persist/wal/folder.h"
 #include "record/lane.h"
 #include "persist/wal/mode.h"
@@ -129,15 +132,18 @@ struct log {
     struct log_report report;
     struct span *image_span;               /* of the one under way; NULL: none */
     _Alignas(64) _Atomic uint64_t durable; /* epoch */
-    _Atomic bool gates;                    /* replies wait until the newest epoch that they show is durable */
-    _Atomic uint32_t news;                 /* counts the calls of host.changed */
-    _Atomic bool follows;                  /* shards tell what they change */
-    _Atomic uint64_t followers;            /* those that do, a bit each */
-    _Atomic uint64_t alive, lanes_used;    /* shards that there are; that there have been */
-    _Atomic uint64_t awaited;              /* the epoch that somebody wants to be durable soon */
-    _Atomic int error;                     /* -errno of what has failed: writes are refused; 0: all is well */
-    _Atomic bool wanted;                   /* `appendonly`, or an archive */
-    _Atomic int fsync;                     /* enum config_fsync */
+    _Atomic uint64_t flushed;              /* epoch */
+    _Atomic bool is_flush_asked;           /* of the actor, which answers with host.changed */
+    _Atomic bool promises;      /* `flushed` rises, or will with the first snapshot, and writes wait for it */
+    _Atomic bool gates;         /* replies wait until the newest epoch that they show is durable */
+    _Atomic uint32_t news;      /* counts the calls of host.changed */
+    _Atomic bool follows;       /* shards tell what they change */
+    _Atomic uint64_t followers; /* those that do, a bit each */
+    _Atomic uint64_t alive, lanes_used; /* shards that there are; that there have been */
+    _Atomic uint64_t awaited;           /* the epoch that somebody wants to be durable soon */
+    _Atomic int error;                  /* -errno of what has failed: writes are refused; 0: all is well */
+    _Atomic bool wanted;                /* `appendonly`, or an archive */
+    _Atomic int fsync;                  /* enum config_fsync */
     _Atomic uint32_t image_asked, image_done;           /* images; done: also those that failed */
     _Atomic uint64_t optional_images, cancelled_images; /* ranges of such numbers (cancel.h) */
     _Atomic uint32_t image_round;                       /* grows when shards are to begin */
@@ -160,7 +166,7 @@ struct log {
     _Atomic bool has_ended;
     _Atomic(struct io *) sync_waiter; /* is woken once, when `durable` rises next */
 
-    /* The actor's own. */
+    _Alignas(64) struct io_mutex lock; /* of all that follows */
     struct io *io;
     struct log_host host;
     char folder[LOG_PATH_MAX / 2];
@@ -179,6 +185,16 @@ struct log {
     uint64_t ended;                                   /* the epoch that is being taken; 0: none */
     uint64_t taken, written;        /* the last epoch that is in the file, or on its way there; in it */
     uint64_t synced, synced_number; /* the last epoch, the last block that is on the disk for good */
+    struct log_covered {            /* what the last sync that has begun makes durable */
+        uint64_t epoch, number, bytes;
+        int64_t later_us; /* what it leaves out is so old; 0: there is nothing */
+    } covered;
+    bool is_presynced;      /* log_prepare_rotation() */
+    int64_t quick_until_us; /* shards write until then, since a write has just been quick */
+    struct log_fault {      /* for the actor to report; nothing is written meanwhile */
+        const char *what;
+        int64_t error;
+    } fault;
     /* Under "always": units that had ended when the last group was taken, how many groups have; when its sync
      * began, how long it took, when that was over. */
     uint32_t units, group;
@@ -245,6 +261,9 @@ static inline void log_view(const struct log *log, struct log_view *out)
 uint64_t log_forget_read(const struct log *log, struct io_file *segment, uint64_t from, uint64_t to);
 
 /* ---- for shards ---- */
+/* Writes all operations that have ended, on this thread, if that is unlikely to wait for the disk. False:
+ * `flushed` is still below `epoch`, and the actor goes on once it is woken. */
+bool log_flush(struct log *log, uint64_t epoch);
 /* All that has been changed until now becomes durable soon, if the log is woken: up to the returned epoch. */
 uint64_t log_await(struct log *log);
 /* Asks for an image; `image_done` reaches the returned number when it is written, or has failed. One that

@@ -2,7 +2,7 @@
  *
  * *Spares* are old segments that a snapshot has made superfluous, and that are written again. Until then a
  * spare has the name of a segment that is not finished. None are kept while the disk is full, or without
- * `appendonly`. A segment that is no spare gets zeros ahead of its end, while replies wait for small syncs.
+ * `appendfsync always`: a shard's write into a page that is not cached would wait for a read. A segment that is no spare gets zeros ahead of its end, while replies wait for small syncs.
  *
  * Neither is a danger: recover.c knows a segment's own blocks. */
 #include "persist/wal/internal.h"
@@ -11,7 +11,8 @@
 
 static bool wants(struct log *log)
 {
-    return atomic_load(&log->wanted) && !atomic_load(&log->error) && !atomic_load(&log->report.image_failed);
+    return atomic_load(&log->wanted) && atomic_load(&log->fsync) == CONFIG_FSYNC_ALWAYS &&
+           !atomic_load(&log->error) && !atomic_load(&log->report.image_failed);
 }
 
 bool log_spare_is(const struct log *log, const struct log_name *name)

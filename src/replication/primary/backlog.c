@@ -82,18 +82,26 @@ struct slice backlog_look(const struct backlog *b, uint64_t offset)
 
 static void open_file(struct backlog *b, const struct backlog_limits *limits)
 {
-    int64_t free_bytes = io_disk_free(b->io, limits->folder);
-    uint64_t most = free_bytes < 0 ? 0 : (uint64_t)free_bytes / 2;
-    b->file_bytes = (most < limits->disk_bytes ? most : limits->disk_bytes) / BLOCK * BLOCK;
-    if (b->file_bytes == 0) {
-        b->error = free_bytes < 0 ? (int)free_bytes : -ENOSPC;
-    } else if (asprintf(&b->path, "%s/%s", limits->folder, b->name) < 0) {
+    b->file_bytes = limits->disk_bytes;
+    if (asprintf(&b->path, "%s/%s", limits->folder, b->name) < 0) {
         b->error = -ENOMEM;
     } else {
         int flags = IO_FILE_READ | IO_FILE_WRITE | IO_FILE_CREATE | IO_FILE_EXCLUSIVE;
         b->file = io_file_open(b->io, b->path, flags, b->user);
         b->state = BACKLOG_OPENS;
     }
+}
+
+/* On a helper thread: the new file loses its name, and may take half of the free space. */
+static int measure(struct io *io, struct io_file_job *job)
+{
+    struct backlog *b = OWNER_OF(job, struct backlog, job);
+    const int64_t free_bytes = io_disk_free(io, b->path);
+    io_file_remove(io, b->path);
+    if (free_bytes < 0) return (int)free_bytes;
+    if (b->file_bytes > (uint64_t)free_bytes / 2) b->file_bytes = (uint64_t)free_bytes / 2;
+    b->file_bytes -= b->file_bytes % BLOCK;
+    return b->file_bytes ? 0 : -ENOSPC;
 }
 
 /* Some of `blocks`, up to the ring's end. What they take the place of is given up first. */
@@ -132,14 +140,15 @@ void backlog_step(struct backlog *b, const struct backlog_limits *limits, uint64
 
 void backlog_done(struct backlog *b, int64_t result)
 {
-    if (result < 0 && b->state != BACKLOG_CLOSES) b->error = (int)result;
-    if (b->state == BACKLOG_OPENS) {
-        if (result < 0)
-            b->file = NULL;
-        else
-            io_file_remove(b->io, b->path);
-        free(b->path);
+    if (b->state == BACKLOG_OPENS && result >= 0) {
+        b->state = BACKLOG_MEASURES;
+        b->job.run = measure;
+        if (io_file_job_begin(b->io, &b->job, b->user)) return;
+        result = measure(b->io, &b->job);
     }
+    if (result < 0 && b->state != BACKLOG_CLOSES) b->error = (int)result;
+    if (b->state == BACKLOG_OPENS) b->file = NULL;
+    if (b->state == BACKLOG_OPENS || b->state == BACKLOG_MEASURES) free(b->path);
     for (; b->writing > 0; b->writing--) free(take_oldest(b));
     for (struct backlog_block *block; (block = b->orphans); free(block)) b->orphans = block->next;
     if (b->error) b->first = b->in_memory;

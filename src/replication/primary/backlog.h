@@ -35,8 +35,9 @@ struct backlog {
     uint64_t longest; /* unit, since the memory was within its limit */
     struct io_file *file;
     uint64_t file_begin, file_bytes; /* the offset that lies at its beginning; where the ring wraps */
-    enum { BACKLOG_RESTS, BACKLOG_OPENS, BACKLOG_WRITES, BACKLOG_CLOSES } state;
-    char *path;                    /* while it opens */
+    enum { BACKLOG_RESTS, BACKLOG_OPENS, BACKLOG_MEASURES, BACKLOG_WRITES, BACKLOG_CLOSES } state;
+    char *path; /* while it opens and measures */
+    struct io_file_job job;
     unsigned writing, reads;       /* blocks; backlog_read() that are under way */
     struct backlog_block *orphans; /* being written, and of no use any more */
     int error;                     /* -errno: the disk is not used, until backlog_tidy() */

@@ -679,21 +679,22 @@ void service_retry_replies(struct shard *shard)
     }
 }
 
-static bool is_held(struct shard *shard, struct session *s)
+static bool is_held(struct shard *shard, struct session *s, uint64_t *newest_epoch)
 {
     if (s->sending || !reply_len(&s->out) || s->flags & SESSION_CLOSING) return false;
-    enum hold_verdict verdict = hooks_judge_holds(shard, s);
+    enum hold_verdict verdict = hooks_judge_holds(shard, s, newest_epoch);
     if (verdict == HOLD_FAILS) clients_close(shard, s);
     return verdict == HOLD_WAITS;
 }
 
 void clients_flush_output(struct shard *shard)
 {
+    uint64_t newest_epoch = 0;
     evict_clients(shard);
     while (shard->output) {
         struct session *s = shard->output;
         shard->output = s->output_next;
-        if (UNLIKELY(s->holds.kinds) && is_held(shard, s)) {
+        if (UNLIKELY(s->holds.kinds) && is_held(shard, s, &newest_epoch)) {
             hold_back(shard, s);
             continue;
         }

@@ -77,10 +77,13 @@ run_handler(struct shard *shard, const struct session *session, struct command_c
     } else {
         meter_call_alone(shard, ctx);
     }
-    if (UNLIKELY(shard->config.maxmemory_bytes != 0) && command->flags & COMMAND_WRITE) {
-        if (shard->env.peers && shard->env.stats.dirty == dirty && ctx->reply->errors == errors)
-            run_note_idle_write(ctx);
-        memory_tell_changes(shard);
+    if (command->flags & COMMAND_WRITE) {
+        if (!ctx->waits) shard_hold_write(shard, ctx->session);
+        if (UNLIKELY(shard->config.maxmemory_bytes != 0)) {
+            if (shard->env.peers && shard->env.stats.dirty == dirty && ctx->reply->errors == errors)
+                run_note_idle_write(ctx);
+            memory_tell_changes(shard);
+        }
     }
     if (UNLIKELY(is_unit)) mutate_unit_end(&shard->env);
     if (UNLIKELY(ctx->reply->errors != errors)) {

@@ -119,6 +119,60 @@ def begin_waiting(server, *commands):
     return c
 
 
+@suite.test
+def only_a_load_waits_to_learn_the_free_space(t):
+    disk, data = Disk('preload'), rdb_file(rdb_strings(3, b'v' * (1 << 20)))
+    server = t.start(['--dir', disk.path, *disk.args, '--save', ''], shards=1, env=disk.env)
+    with disk.suffering('hanging-statvfs'):
+        c = begin_waiting(server, ('LOAD', 'STAGE', 'UPLOAD', len(data)))
+    load_id = c.read()[1]
+    with disk.suffering('hanging-statvfs'):
+        c('LOAD', 'DATA', load_id, 0, data)
+        rests_in(c, 'staged')
+        c = begin_waiting(server, ('LOAD', 'START', load_id))
+    equal(c.read(), OK)
+    rests_in(c, 'done')
+
+
+@suite.test
+def clients_are_served_while_the_backlog_learns_the_free_space(t):
+    disk = Disk('preload')
+    server = t.start(['--dir', disk.path, *disk.args, '--save', '', '--repl-timeout', 600], shards=1, env=disk.env)
+    replica, c = t.start(['--replicaof', '127.0.0.1', server.port]), server.conn()
+    wait_for(lambda: replica.info('replication')['master_link_status'], 'up')
+    with replica.suspended(), disk.suffering('hanging-statvfs'):
+        wait_until(lambda: c('SET', 'k', bytes(1 << 20)) and any(e.is_file() for e in os.scandir(disk.path)), 60,
+                   'the backlog has made its file', 0)
+        for _ in range(20):
+            equal(c('PING'), b'PONG')
+    c('SET', 'last', 1)
+    wait_for(lambda: replica.conn()('GET', 'last'), b'1')
+    equal(server.info('stats')['sync_full'], '1')
+
+
+@suite.spread_test
+def writes_of_every_kind_wait_for_the_wal_and_reads_do_not(t):
+    disk = Disk('preload')
+    server = t.start(['--dir', disk.path, *disk.args, '--appendonly', 'yes', '--appendfsync', 'no'], env=disk.env)
+    reader, blocked = server.conn(), server.conn()
+    reader('SET', 'first', 1)
+    blocked.send([('BLPOP', 'list', 0)])
+    wait_for(lambda: server.info('clients')['blocked_clients'], '1')
+    library = "#!lua name=lib\nredis.register_function('f', function() return 1 end)"
+    writes = ([('SADD', 'set', 'a')], [('SADD', 'set', 'a')], [('RPUSH', 'list', 'a')], [('FUNCTION', 'LOAD', library)],
+              [('EVAL', "return redis.call('INCR', KEYS[1])", 1, 'n')],
+              [('MULTI',), ('INCR', 'n'), ('INFO', 'server'), ('EXEC',)])
+    clients = [server.conn() for _ in writes]
+    clients[-1].pipeline(writes[-1][:-1])
+    with disk.stalled():
+        for c, commands in zip(clients, writes):
+            c.send(commands[-1:])
+        wait_for(lambda: reader('CLIENT', 'LIST').count(b'wait=commit'), len(writes) + 1)
+        equal(reader('GET', 'first'), b'1')
+        equal(select.select([c.sock for c in (*clients, blocked)], [], [], 0)[0], [])
+    equal([c.read()[0] for c in (*clients, blocked)], list(':::$:**'))
+
+
 def start_with_files(t, disk, *args, shards=1):
     config, users = (pathlib.Path(disk.path, name) for name in ('weft.conf', 'users.acl'))
     config.write_text('aclfile %s\n' % users)

@@ -275,7 +275,7 @@ def a_backup_has_every_home_write_that_was_acknowledged_before_it(t):
         start_empty(cluster.nodes[node], 600000)     # on this link, heartbeats come too seldom to keep a home
         wait_said(cluster.nodes[node], b'Ready to accept connections')
         wait_said(cluster.nodes[node], b'is the home')
-        cluster.call(node, 'SAVE')
+        equal(cluster.nodes[node].conn().call('SAVE')[0], '-')
         equal(cluster.nodes[node].info('persistence')['save_rdb_last_status'], 'err')
         waiting = ask_for_backup(cluster.nodes[node])
         wait_until(lambda: cluster.nodes[node].info('replication')['connected_slaves'] == '1', 60, 'it is asked')

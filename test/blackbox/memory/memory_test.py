@@ -355,7 +355,7 @@ def memory_comes_back_after_churn(t):
 def writes_wait_for_a_stalled_disk_instead_of_queueing_in_memory(t):
     def write():
         with server.conn() as c:
-            return [c('SET', 'key', os.urandom(100000)) for _ in range(600)]
+            return [reply for _, reply in c.pipeline([('SET', 'key', os.urandom(100000)) for _ in range(600)])]
 
     disk = Disk('preload')
     server = t.start(['--maxmemory', LIMIT, '--appendonly', 'yes', '--dir', disk.path, *disk.args], env=disk.env)

@@ -261,7 +261,7 @@ def each_save_leaves_a_snapshot(t):
     compare(real_with(t, ours), content, False)
     c('SET', 'one', 'more')
     os.mkdir(os.path.join(ours.dir, 'weft-data', 'weft.rdb.new'))   # in its way
-    equal(c('SAVE'), b'OK')
+    true(b'weft.rdb of save-rdb is not' in c.call('SAVE')[1], 'SAVE says what has failed')
     equal(ours.info('persistence')['save_rdb_last_status'], 'err')
     equal(ours.info('persistence')['rdb_last_bgsave_status'], 'ok')
     compare(real_with(t, ours), content, False)

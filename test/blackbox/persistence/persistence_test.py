@@ -15,8 +15,10 @@ import threading
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
+from cluster import restart_all  # noqa: E402
 from disk import Disk  # noqa: E402
-from harness import Suite, equal, true, wait_until  # noqa: E402
+from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
+from homes import homed, others, wait_home  # noqa: E402
 import server as servers  # noqa: E402
 from resp import Conn, ConnectionClosed  # noqa: E402
 from samples import fill_all_types  # noqa: E402
@@ -218,7 +220,7 @@ def kills(t, fsync, rounds, disk=None):
         writers = write_until_killed(s, got, rng.randrange(50, 1000))
         if disk:
             disk.cut_power(luck=rng.choice((0, 0.5)))
-        promised = [w.acked if fsync == 'always' else w.confirmed for w in writers]
+        promised = [w.acked if fsync == 'always' or not disk else w.confirmed for w in writers]
         got = check(again(s), promised)
 
 
@@ -227,9 +229,72 @@ def killed_under_load_always(t):
     kills(t, 'always', ROUNDS)
 
 
-@suite.test
+@suite.spread_test
 def killed_under_load_everysec(t):
     kills(t, 'everysec', ROUNDS)
+
+
+@suite.test
+def killed_right_after_a_reply(t):
+    s = start(t, '--save', '')
+    c = s.conn()
+    c('CONFIG', 'SET', 'appendonly', 'yes', 'appendfsync', 'no', 'maxmemory', '64mb')
+    spilled = "for i = 1, 300 do redis.call('SET', KEYS[1], string.rep('x', 100000)) end redis.call('SET', KEYS[1], 2)"
+    writes = [('SET', 'small', 0), ('SET', 'large', b'1' * (3 << 20)), ('EVAL', spilled, 1, 'spilled')]
+    for words in writes:
+        c(*words)
+        digest = c('DEBUG', 'DIGEST')
+        kill(s)
+        c = again(s, '--appendonly', 'yes', '--appendfsync', 'no', '--maxmemory', '64mb')
+        equal(c('DEBUG', 'DIGEST'), digest)
+    equal(c('DBSIZE'), 3)
+
+
+@suite.test
+def all_members_are_killed_right_after_a_reply(t):
+    """With the factor 1 most writes are forwarded, and have one copy."""
+    for factor in 'all', 1:
+        with homed(t, 3, '--appendonly', 'yes', '--cluster-replication-factor', factor) as cluster:
+            c = cluster.nodes[others(cluster, wait_home(cluster))[0]].conn()
+            keys = ['%s%d' % (prefix, i) for i in range(50) for prefix in ('k', 'h:')]
+            for key in keys:
+                c('SET', key, 1)
+            for server in cluster.nodes.values():
+                server.process.kill()
+            restart_all(cluster)
+            wait_for(lambda: [cluster.call(node, 'EXISTS', *keys[::2]) for node in cluster.nodes], [50] * 3)
+            wait_for(lambda: cluster.nodes[1].conn().call('EXISTS', *keys[1::2]), (':', 50))
+
+
+@suite.test
+def a_write_that_cannot_be_stored_is_not_answered(t):
+    s = start(t, '--appendonly', 'yes')
+    c, reader = s.conn(), s.conn()
+    c('SET', 'stored', 1)
+    limits = resource.prlimit(s.pid, resource.RLIMIT_FSIZE, (100000, resource.RLIM_INFINITY))
+    c.send([('SET', 'lost', os.urandom(200000))])
+    equal(c.sock.recv(100), b'')
+    equal((reader('GET', 'stored'), reader.call('SET', 'refused', 1)[1][:7]), (b'1', b'MISCONF'))
+    resource.prlimit(s.pid, resource.RLIMIT_FSIZE, limits)
+    wait_for(lambda: reader.call('SET', 'later', 1), ('+', b'OK'))
+    kill(s)
+    equal(again(s)('EXISTS', 'stored', 'later'), 2)
+
+
+@suite.test
+def a_wal_that_cannot_begin_or_end_is_no_success(t):
+    disk = Disk('preload')
+    s = t.start(['--save', '', '--appendfsync', 'no', '--dir', disk.path, *disk.args], env=disk.env)
+    c = s.conn()
+    with disk.suffering('failing-syncs'):
+        c.send([('CONFIG', 'SET', 'appendonly', 'yes')])
+        equal(c.sock.recv(100), b'')
+    c = s.conn()
+    wait_for(lambda: c.call('SET', 'unsynced', 1), ('+', b'OK'))
+    with disk.suffering('failing-syncs'):
+        s.process.terminate()
+        equal(s.process.wait(60), 1)
+    kill(s)
 
 
 def power_cuts(t, way):
@@ -388,7 +453,7 @@ def old_segments_go(t):
 @suite.test
 def segments_are_used_again(t):
     """What an image has made superfluous becomes a later part of the log; what it held does not come back."""
-    s = start(t, '--appendonly', 'yes', '--save', '', '--auto-aof-rewrite-percentage', '0')
+    s = start(t, '--appendonly', 'yes', '--appendfsync', 'always', '--save', '', '--auto-aof-rewrite-percentage', '0')
     c = s.conn()
     value = 'x' * 1000000
 

@@ -134,6 +134,18 @@ void home_await_commit(struct shard *shard)
     ask_for_wake(own);
 }
 
+/* An entry reaches the WAL later than its operation ends, perhaps on another shard, which then reports its
+ * epoch. The commit rarely overtakes that report. */
+static enum hold_verdict hold_for_wal(struct home_shard *own, struct session *session, struct watermark shown)
+{
+    struct home_logged_pair pair;
+    notice_read(own->shared->logged, &pair, sizeof pair);
+    holds_raise(&session->holds, HOLD_FLUSH, pair.newest.epoch);
+    if (pair.newest.mark.term != shown.term || pair.newest.mark.index >= shown.index) return HOLD_PASSES;
+    own->holds_replies = own->awaits_report = true;
+    return HOLD_WAITS;
+}
+
 static enum hold_verdict judge_commit(struct shard *shard, struct session *session, struct watermark shown)
 {
     struct home_shard *own = home_state(shard);
@@ -143,7 +155,8 @@ static enum hold_verdict judge_commit(struct shard *shard, struct session *sessi
         home_await_commit(shard);
         verdict = judge(own, shown); /* it may have missed the news */
     }
-    return verdict;
+    const bool has_written = holds_have(&session->holds, HOLD_FLUSH);
+    return verdict == HOLD_PASSES && has_written ? hold_for_wal(own, session, shown) : verdict;
 }
 
 struct watermark home_newest_commit(const struct shard *shard)
@@ -295,8 +308,8 @@ static void begin(struct shard *shard)
     if (LIKELY(!term && !own->holds_replies)) return;
     if (own->holds_replies && atomic_load(&shared->commit_round) == own->commit_round) ask_for_wake(own);
     const uint32_t round = atomic_load(&shared->commit_round);
-    if (own->holds_replies && (round != own->commit_round || own->stop_us)) {
-        own->holds_replies = false;
+    if (own->holds_replies && (round != own->commit_round || own->stop_us || own->awaits_report)) {
+        own->holds_replies = own->awaits_report = false;
         service_retry_replies(shard);
     }
     own->commit_round = round;
@@ -326,7 +339,8 @@ static void end(struct shard *shard)
 static int64_t due_us(const struct shard *shard)
 {
     const struct home_shard *own = home_state(shard);
-    const bool polls = own->stop_us || own->keys_version != atomic_load(&own->shared->keys_version) ||
+    const bool polls = own->stop_us || own->awaits_report ||
+                       own->keys_version != atomic_load(&own->shared->keys_version) ||
                        (own->holds_replies && shard_index(shard) >= shard_count_serving(shard));
     const int64_t poll_us = polls ? shard_monotonic_us(shard) + POLL_US : INT64_MAX;
     if (own->owes_flush && own->flush_us < own->due_us)

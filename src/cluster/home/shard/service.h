@@ -45,7 +45,7 @@ struct home_shard {
     bool owes_flush;
     int64_t flush_us; /* when it tries again, if the lock was busy */
     /* replies */
-    bool holds_replies;
+    bool holds_replies, awaits_report;
     uint32_t commit_round;
     bool wakes_cluster, wakes_shards;
     bool has_log_news;         /* a short iteration of the cluster's loop is enough for it */
