@@ -54,7 +54,8 @@ struct sim_op {
     uint64_t offset;
     int64_t result;
     enum sim_step step;
-    bool stores; /* a write that a sync follows */
+    bool stores;  /* a write that a sync follows */
+    bool has_run; /* a sync that a write has followed before it completed */
 };
 
 /* ---- the faults of one step ---- */
@@ -280,7 +281,7 @@ static void on_done(struct sim *sim, struct sim_event *event)
         free(op);
         return;
     }
-    op->result = run(op);
+    if (!op->has_run) op->result = run(op);
     if (op->step == SIM_WRITE && op->stores && op->result >= 0) {
         op->step = SIM_SYNC;
         sim_after(sim, disk_delay_us(op->io->node, op->step),
@@ -362,7 +363,15 @@ int64_t sim_file_write_now(struct io_file *file, const struct io_slice *slices, 
     op.count = count;
     op.offset = offset;
     for (int i = 0; i < count; i++) op.len += slices[i].len;
-    return op.io->dead ? -EIO : run(&op);
+    if (op.io->dead) return -EIO;
+    /* A sync under way does not cover it. */
+    for (struct list *l = op.io->files_flying.next; l != &op.io->files_flying; l = l->next) {
+        struct sim_op *sync = LIST_OWNER(l, struct sim_op, link);
+        if (sync->step != SIM_SYNC || sync->file != op.file || sync->has_run) continue;
+        sync->result = run(sync);
+        sync->has_run = true;
+    }
+    return run(&op);
 }
 void sim_file_sync(struct io_file *file, void *user)
 {

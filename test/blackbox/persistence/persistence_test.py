@@ -527,12 +527,12 @@ def units_that_stand_still(t):
 
 
 @suite.test
-def save_waits_for_the_first_image_of_the_log(t):
+def the_wal_is_switched_on_when_it_has_its_snapshot(t):
     s = start(t)
     c = s.conn()
     c('DEBUG', 'POPULATE', 1000000)
     c('CONFIG', 'SET', 'appendonly', 'yes')
-    time.sleep(0.02)
+    equal([s.info()[field] for field in ('aof_rewrite_in_progress', 'aof_rewrites')], ['0', '1'])
     equal(c('SAVE'), b'OK')
 
 
