@@ -20,6 +20,7 @@
 #include "cluster/shard/peers.h"
 #include "persist/shard/persist.h"
 #include "persist/shard/redis_files.h"
+#include "persist/wal/one_start.h"
 #include "shard/shard.h"
 #include "telemetry/telemetry.h"
 
@@ -145,6 +146,19 @@ static struct node *fail(const struct node_host *host, const char *reason)
     return NULL;
 }
 
+/* A process that is started by mistake in the directory of a running server must not change its record. */
+static bool apply_options(const struct node_host *host, struct config *config, struct io *io,
+                          char record[LOG_OPTIONS_MAX], char reason[LOG_REASON_MAX])
+{
+    char folder[LOG_PATH_MAX / 2], pid_file[LOG_PATH_MAX];
+    snprintf(folder, sizeof folder, "%s%s" LOG_FOLDER, config->dir.ptr, config->dir.len ? "/" : "");
+    snprintf(pid_file, sizeof pid_file, "%s/pid", folder);
+    const int64_t owner = host->process_of ? host->process_of(host->context, pid_file) : 0;
+    const bool is_read_only = config->export_file.len || (owner && owner != io_process_id());
+    return one_start_apply(&(struct one_start_host){host->context, host->log, io, folder, is_read_only},
+                           config, record, reason);
+}
+
 struct node *start_node(const struct node_host *host, struct config *config, struct io *first,
                         size_t partition_limit)
 {
@@ -152,7 +166,8 @@ struct node *start_node(const struct node_host *host, struct config *config, str
                                "shards. Raise the limits, or lower `shards`";
     uint64_t seed;
     io_entropy(first, &seed, sizeof seed);
-    char reason[LOG_REASON_MAX] = "";
+    char reason[LOG_REASON_MAX] = "", options[LOG_OPTIONS_MAX] = "";
+    if (host->log_start && !apply_options(host, config, first, options, reason)) return fail(host, reason);
     const bool is_member = host->cluster_start && config->cluster_node_id && !config->export_file.len;
     struct settings *settings = is_member ? settings_open(host, first, config, reason, sizeof reason) : NULL;
     if (is_member && !settings) return fail(host, reason);
@@ -169,6 +184,7 @@ struct node *start_node(const struct node_host *host, struct config *config, str
         settings_close(settings);
         return fail(host, reason);
     }
+    if (node->log) memcpy(node->log->options, options, sizeof options);
     if (host->cluster_start && !peers_open(node, config, reason, sizeof reason)) {
         settings_close(settings);
         return fail(host, reason);

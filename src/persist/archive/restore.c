@@ -6,6 +6,7 @@
 
 #include "base/mark.h"
 #include "base/moment.h"
+#include "persist/wal/one_start.h"
 
 static bool disk_fails(struct archive *a, int64_t error)
 {
@@ -101,6 +102,7 @@ static bool name_image(struct archive *a, struct log_name name)
     log_name_write(&name, a->folder, from);
     io_dir_sync(a->io, a->folder, &a->main); /* the segments' names first */
     int64_t error = task_await_file(&a->main);
+    if (!error) error = one_start_store(a->io, a->folder, a->log->options);
     if (error) return disk_fails(a, error);
     io_file_rename(a->io, from, to, &a->main);
     error = task_await_file(&a->main);

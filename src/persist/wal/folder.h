@@ -11,7 +11,8 @@
 #include "io/io.h"
 
 #define LOG_FOLDER   "weft-data"
-#define LOG_TICKETS  "archive" /* in it: persist/archive/ticket.h */
+#define LOG_TICKETS  "archive"  /* in it: persist/archive/ticket.h */
+#define LOG_DETACHED "detached" /* in it: replication/replica/promotion.h */
 #define LOG_PATH_MAX 4096
 
 struct log_name {

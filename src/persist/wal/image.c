@@ -7,6 +7,7 @@
 #include "base/mutant.h"
 #include "base/span.h"
 #include "persist/wal/failure.h"
+#include "persist/wal/one_start.h"
 
 /* A longer sync would hold up the log's, on the same disk. */
 #define SYNC_BYTES (8u << 20)
@@ -132,8 +133,11 @@ static void named(struct log *log, int64_t result)
 static void synced(struct log *log, int64_t result)
 {
     if (is_over(log)) return;
+    const int error = result < 0 ? 0 : one_start_store(log->io, log->folder, log->options);
     if (result < 0)
         fail(log, "cannot sync the snapshot", result);
+    else if (error)
+        fail(log, "cannot write the file `" LOG_OPTIONS "`", error);
     else
         log_file_rename(log, &log->image, named);
 }

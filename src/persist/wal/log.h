@@ -32,7 +32,8 @@
 #include "persist/wal/mode.h"
 #include "persist/wal/window.h"
 
-#define LOG_PARTITIONS 256
+#define LOG_PARTITIONS  256
+#define LOG_OPTIONS_MAX 1024
 
 struct log;
 struct log_host {
@@ -165,6 +166,7 @@ struct log {
     _Atomic uint64_t kept_from; /* segments from this one on stay for a reader, while their run does */
     _Atomic bool has_ended;
     _Atomic(struct io *) sync_waiter; /* is woken once, when `durable` rises next */
+    char options[LOG_OPTIONS_MAX];    /* the record of one_start.h; constant while threads run */
 
     _Alignas(64) struct io_mutex lock; /* of all that follows */
     struct io *io;

@@ -5,7 +5,7 @@
 #include "persist/wal/folder.h"
 #include "replication/replica/replica_internal.h"
 
-#define MARKER LOG_FOLDER "/detached"
+#define MARKER LOG_FOLDER "/" LOG_DETACHED
 
 /* The fields of a Sentinel's hello message, which has commas between them. */
 enum { HELLO_MASTER_HOST = 5, HELLO_MASTER_PORT = 6, HELLO_FIELDS = 8 };

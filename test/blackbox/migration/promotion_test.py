@@ -53,6 +53,21 @@ def a_promoted_node_keeps_its_writes_and_clients(t):
 
 
 @suite.test
+def replicaof_on_the_command_line_does_not_undo_a_promotion(t):
+    old = t.start()
+    new = t.start(['--appendonly', 'yes', '--replicaof', '127.0.0.1', old.port])
+    for _ in range(2):      # a replica's restart follows the option
+        wait_info(new, master_link_status='up')
+        new.restart()
+    wait_info(new, master_link_status='up')
+    new.conn().pipeline([('REPLICAOF', 'NO', 'ONE'), ('SET', 'since', 1), ('WAITAOF', 1, 0, 0)])
+    new.kill()
+    equal([new.start().conn()('ROLE')[0], new.conn()('GET', 'since')], [b'master', b'1'])
+    new.conn()('REPLICAOF', '127.0.0.1', old.port)
+    equal(new.restart().conn()('ROLE')[0], b'slave')
+
+
+@suite.test
 def sentinels_may_demote_their_own_master(t):
     old, new = pair(t)
     new.conn()('REPLICAOF', 'NO', 'ONE')

@@ -8,9 +8,9 @@ import sys
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from data_node import RDB_WITH_X, Node, write  # noqa: E402
+from data_node import AOF_WITH_X, RDB_WITH_X, Node, write  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from server import PATIENCE_S  # noqa: E402
+from server import PATIENCE_S, free_port  # noqa: E402
 
 suite = Suite('data directory')
 SAVED = 'wal; +a; +b; settle; SAVE; +c; SHUTDOWN'
@@ -159,8 +159,84 @@ def an_import_needs_a_take_over_only_for_the_archive_of_another_directory(t):
     equal(node.play('wal --archive-url %s --import %s; SAVE' % (url, node.backup())).keys(), 'x')
     node.play('SHUTDOWN').remove('*.log')
     for refused in (other, node):
+        refused.run_to_end(1, '--port', '0')    # a start without the option
         has(refused.run_to_end(1, '--archive-url', url, '--import', node.backup()), '--archive-take-over yes')
     equal(node.play('wal --archive-url %s --import %s --archive-take-over yes' % (url, node.backup())).keys(), 'x')
+
+
+def import_x(node, setting, *args):
+    return node.play('%s --import %s %s' % (setting, node.backup(), ' '.join(args)))
+
+
+@suite.test
+def an_import_acts_once(t):
+    member = '--cluster-node-id 1 --cluster-port %d --cluster-secret shared --cluster-start-wait-ms 0' % free_port()
+    for setting, args, end in (('wal', '', 'SIGKILL'), ('rules', '', 'SHUTDOWN'), ('off', '', 'SHUTDOWN SAVE'),
+                               ('rules', '--import-share 1/1', 'SHUTDOWN'), ('wal', member, 'SIGKILL')):
+        node = Directory(t)
+        import_x(node, setting, args).play('DEL x; +a; ' + end)
+        for added in 'a', 'ab':
+            equal(import_x(node, setting, args).keys(), added, setting + args)
+            has(node.log(), 'Ignoring `import`')
+            node.play('+b; ' + end)
+
+
+@suite.test
+def an_import_is_recorded_with_its_data_and_follows_it(t):
+    node = Directory(t).play('rules; +a; SHUTDOWN')
+    before = node.contents('*')
+    import_x(node, 'rules').play('SIGKILL')
+    equal(node.contents('*'), before)
+    equal(import_x(node, 'rules').keys(), 'x')
+    node.play('+b; SHUTDOWN')
+    for name, content in before.items():        # a crash came between the record and the snapshot's name
+        write(os.path.join(node.dir, 'weft-data', name), content)
+    os.remove(node.files('*.image')[-1])
+    os.remove(node.files('mode')[0])
+    equal(import_x(node, 'rules').keys(), 'x')
+    node.dir = node.directory('other')
+    node.play('+c; CONFIG SET dir %s; SHUTDOWN' % node.dir)
+    equal(import_x(node, 'rules').keys(), 'cx')
+
+
+@suite.test
+def an_imported_file_may_move_or_go_but_not_change(t):
+    node = Directory(t)
+    path = node.backup()
+    node.play('wal --import %s; +a; SHUTDOWN' % path)
+    equal(node.play('wal --import %s' % shutil.copy(path, path + '.moved')).keys(), 'ax')
+    node.play('SHUTDOWN')
+    has(node.run_to_end(0, '--import', path, '--export', path + '.out'), 'Exported 2 keys')
+    has(node.run_to_end(0, '--export', path + '.again'), 'Exported 2 keys')
+    has(node.run_to_end(1, '--import', path + '.mistyped'), 'No such file')
+    os.remove(path)
+    equal(node.play('wal --import ' + path).keys(), 'ax')
+    node.play('SHUTDOWN')
+    write(path, RDB_WITH_X.replace(b'x', b'y'))
+    before = node.contents('*')
+    has(node.run_to_end(1, '--import', path), 'has changed')
+    equal(node.contents('*'), before)
+    equal(node.play('wal; SHUTDOWN; wal --import ' + path).keys(), 'y')
+    other = Directory(t).play('put aof; wal --import aof; SHUTDOWN')
+    write(os.path.join(other.dir, 'aof', 'appendonly.aof.1.incr.aof'), AOF_WITH_X * 2)
+    has(other.run_to_end(1, '--import', 'aof'), 'has changed')
+
+
+@suite.test
+def a_start_beside_the_running_server_leaves_its_record(t):
+    node, twin = import_x(Directory(t), 'wal').play('+a'), Directory(t)
+    twin.dir = node.dir
+    twin.run_to_end(1, '--port', str(node.server.port))
+    equal(import_x(node.play('SIGKILL'), 'wal').keys(), 'ax')
+
+
+@suite.test
+def a_repair_acts_again_only_after_a_start_without_it(t):
+    node = Directory(t).play(SAVED + '; wal --repair yes; +d; SHUTDOWN')
+    flip(node.files('*.log')[-1], 33)
+    has(node.run_to_end(1, '--repair', 'yes'), 'Ignoring `repair`', 'is damaged')
+    has(node.run_to_end(1), 'is damaged')
+    has(node.play('wal --repair yes').log(), 'Discarded the last')
 
 
 DAMAGES = [
