@@ -6,6 +6,9 @@
  * The folder itself must be there, as a bucket must: if it lies within a volume that is not mounted, that is
  * a failure, not an empty archive. Folders within it are made. What a crash has left of a put is removed by a
  * later listing.
+ *
+ * A mount or unmount puts another directory at the same path. So the first put leaves an empty file .id-CHANCE
+ * there, and once such a file has been seen, all requests fail while it is missing.
  * Looking at names blocks the owner's thread; contents are read and written beside it. */
 #include "bucket/store.h"
 #include "base/check.h"
@@ -19,6 +22,8 @@
 #define ROOT_MAX     768
 #define PATH_BYTES   (ROOT_MAX + BUCKET_NAME_MAX + 64)
 #define FOLDERS_MADE 8
+#define ID_PREFIX    ".id-"
+#define ID_DIGITS    16
 #define LEFT_OVER_S  3600 /* no put takes longer */
 
 enum step { OPENING, WRITING, SYNCING, CLOSING, RENAMING, NAMING, LOOKING, READING, LEAVING, DELETING };
@@ -35,6 +40,7 @@ try {
 struct folder {
     struct bucket bucket;
     char root[ROOT_MAX];
+    char id_path[PATH_BYTES]; /* "": none has been seen */
     struct try tries[BUCKET_AT_ONCE];
     char made[FOLDERS_MADE][PATH_BYTES]; /* lately: they are there, and durably so */
     unsigned made_count;
@@ -291,12 +297,40 @@ static void list(struct folder *f, int slot)
 
 /* ---- the store ---- */
 
+/* Looks for the file that identifies the directory, and `creates` one if need be. Returns 0 or -errno. */
+static int find_id(struct folder *f, bool creates)
+{
+    struct io_dir_entry *entries;
+    size_t count;
+    int error = io_dir_list(f->bucket.io, f->root, &entries, &count);
+    if (error) return error;
+    for (const struct io_dir_entry *entry = entries; entry < entries + count; entry++)
+        if (strlen(entry->name) == strlen(ID_PREFIX) + ID_DIGITS &&
+            !strncmp(entry->name, ID_PREFIX, strlen(ID_PREFIX)))
+            snprintf(f->id_path, PATH_BYTES, "%s/%s", f->root, entry->name);
+    io_dir_free(entries, count);
+    if (f->id_path[0] || !creates) return 0;
+    snprintf(f->id_path, PATH_BYTES, "%s/" ID_PREFIX "%0*" PRIx64, f->root, ID_DIGITS,
+             prng_next(&f->bucket.prng));
+    error = io_file_store_atomic(f->bucket.io, f->id_path, "", 0);
+    if (error) f->id_path[0] = 0;
+    return error;
+}
+
 static void folder_begin(struct bucket *bucket, int slot)
 {
     struct folder *f = (struct folder *)bucket;
     char path[PATH_BYTES];
     enum bucket_verb verb = request_of(f, slot)->verb;
     bucket->stats.requests[verb]++;
+    const int64_t found =
+        f->id_path[0] ? io_file_size(bucket->io, f->id_path) : find_id(f, verb == BUCKET_PUT);
+    if (found == -ENOENT && f->id_path[0])
+        return bucket_fail(bucket, slot, BUCKET_STAYS, 0,
+                           "%.300s: the archive is no longer there. Mount its volume again, or restart with "
+                           "`--archive-take-over yes` to begin a new one",
+                           f->root);
+    if (found < 0) return fail(f, slot, (int)found, false);
     if (verb == BUCKET_PUT) return begin_put(f, slot);
     if (verb == BUCKET_GET) return begin_read(f, slot);
     if (verb == BUCKET_LIST) return list(f, slot);

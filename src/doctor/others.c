@@ -23,8 +23,9 @@ void doctor_archive_lag(const struct doctor_case *c, struct doctor_finding *f)
         f->severity = DOCTOR_CRITICAL;
         f->since_us = c->now_us - lag_us;
         doctor_say(f, "Archiving has stopped: %s.",
-                   c->archive == DOCTOR_ARCHIVE_FENCED ? "another node writes to this archive"
-                                                       : "the archive has failed");
+                   c->archive == DOCTOR_ARCHIVE_FENCED
+                       ? "another node writes to this archive, or it is missing"
+                       : "the archive has failed");
         f->advice =
             "INFO archive and the server log give the reason. To recover, see docs/operate/archive.md.";
         return;

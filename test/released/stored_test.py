@@ -123,7 +123,7 @@ def assert_keeps(server, name):
 
 
 def archive_flags(fixture, directory):
-    return ['--archive-url', 'file://%s/bucket' % stored.unpack(fixture, directory)]
+    return ['--archive-url', 'file://%s/bucket' % stored.unpack(fixture, directory), '--archive-lease', '300ms']
 
 
 @suite.test

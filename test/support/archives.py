@@ -16,6 +16,9 @@ draws = random.Random(1)
 # Only for a node with absent seeds. If it serves before it meets a peer with data, it answers LOADING again.
 HASTY = ('--durable', '--cluster-start-wait-ms', 100)
 PATIENT = ('--durable', '--cluster-start-wait-ms', 600000)
+SHORT_LEASE = ('--archive-lease', '300ms')      # a restore after a crash waits for two
+LONG_LEASE = ('--archive-lease', '3h')          # an idle writer adds no manifest
+TAKE_OVER = ('--archive-take-over', 'yes')
 
 
 class Bucket:
@@ -28,7 +31,7 @@ class Bucket:
 
     def node(self, *args, **how):
         """On a machine that has nothing."""
-        return self.t.start(args=[*self.args, *args], **how)
+        return self.t.start(args=[*SHORT_LEASE, *self.args, *args], **how)
 
     def objects(self, folder):
         return sorted(glob.glob(os.path.join(self.path, folder, '*')))
@@ -67,6 +70,12 @@ def run(s):
 def refuses(s, words):
     status, said = run(s)
     true(status == 1 and words in said, 'status %d, and not %r in: %s' % (status, words, said))
+
+
+def stops_unarchived(s):
+    s.process.terminate()
+    true(s.process.wait(60) == 1 and b'were not archived' in s.log(), s.log_tail())
+    s.kill()
 
 
 def spawn(s):

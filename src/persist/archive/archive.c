@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "base/crc.h"
 #include "base/span.h"
 #include "base/moment.h"
 #include "base/shares.h"
@@ -234,6 +235,11 @@ void archive_stop(struct archive *archive, bool is_loaded)
     io_wake(archive->io);
 }
 
+bool archive_has_left_changes(const struct archive *archive)
+{
+    return atomic_load(&archive->has_left_changes);
+}
+
 bool archive_is_last(const struct archive *a)
 {
     return atomic_load(&a->root->stop) && atomic_load(&a->log->has_ended);
@@ -249,15 +255,18 @@ static void quit(struct archive *a)
     for (size_t i = list_family(a, family); i-- > 0;) family[i]->quits = true;
     a->looks_again = true;
     bucket_stop(a->bucket);
-    if (shipper->is_shipped && !shipper->main.fiber)
+    if (shipper->is_shipped && !shipper->main.fiber) {
         archive_say(a, CONFIG_LOG_NOTICE, "All changes have been archived%s",
                     shipper == a || manifest_is_generation_complete(&a->stored)
                         ? ""
                         : " in this member's share, which counts if all other members have theirs");
-    else if (view.number && !stands_by && a->report.state != ARCHIVE_READ_ONLY)
+    } else if (view.number && !stands_by && a->report.state != ARCHIVE_READ_ONLY) {
         archive_say(a, CONFIG_LOG_WARNING,
                     "The latest changes were not archived: they exist only in %s. Keep that directory",
                     a->folder);
+        atomic_store(&a->has_left_changes, atomic_load(&a->stop) == STOP_WHEN_SHIPPED &&
+                                               (!a->host.standing || a->report.failing_since_us));
+    }
 }
 
 static bool is_time_to_quit(struct archive *a)
@@ -394,6 +403,7 @@ static bool read_settings(struct archive *a, const struct config *config, char e
     s->image_after = (uint64_t)config->archive_image_after;
     s->backlog_bytes = (uint64_t)config->archive_backlog_size;
     s->object_bytes = (uint64_t)config->archive_object_size;
+    s->url_sum = crc64(0, config->archive_url.ptr, config->archive_url.len);
     s->is_read_only = config->archive_read_only;
     s->takes_over = config->archive_take_over;
     s->repairs = config->repair;
@@ -415,12 +425,12 @@ static bool read_settings(struct archive *a, const struct config *config, char e
                  a->folder);
         return false;
     }
-    return read_duration("archive-interval", &config->archive_interval, 10000, &s->interval_us, error) &&
-           read_duration("archive-keep-time", &config->archive_keep_time, s->interval_us, &s->keep_us,
-                         error) &&
-           read_duration("archive-grace", &config->archive_grace, 2 * s->interval_us, &s->grace_us, error) &&
-           read_duration("archive-lease", &config->archive_lease, a->host.standing ? 3 * s->interval_us : 0,
-                         &s->lease_us, error);
+    if (!read_duration("archive-interval", &config->archive_interval, 10000, &s->interval_us, error) ||
+        !read_duration("archive-lease", &config->archive_lease, 30000, &s->lease_us, error))
+        return false;
+    s->interval_us = sooner(s->interval_us, s->lease_us / 3); /* each renewal may as well carry the changes */
+    return read_duration("archive-keep-time", &config->archive_keep_time, s->interval_us, &s->keep_us, error) &&
+           read_duration("archive-grace", &config->archive_grace, 2 * s->interval_us, &s->grace_us, error);
 }
 
 static bool equip(struct archive *a, const struct config *config, char error[ARCHIVE_SENTENCE_MAX])

@@ -13,6 +13,7 @@
  *  A3 Only what is durable on the disk is shipped: the folder of the last writer is never behind the bucket.
  *  A4 A node without data serves only when the bucket has answered. A node with data writes only into an
  *     archive that is empty, or was written last from its own folder (in a cluster: member.c).
+ *     Neither takes it from a writer that renews its lease, or begins anew one that has gone missing.
  *  A5 A restore names its image last, and without one a folder holds no data. Shards load its files
  *     meanwhile (restored_files.h), but neither finish nor start the WAL before that.
  *  A6 An object goes when it has been of no use for archive-grace, by a writer of its term or a later one.
@@ -125,6 +126,8 @@ void archive_hear(struct archive *archive);
 /* It ships what is left when the log has ended, unless the bucket keeps it waiting, and ends.
  * Not `is_loaded`: it ends at once. Before the log is told to stop. */
 void archive_stop(struct archive *archive, bool is_loaded);
+/* After its end: did it fail to ship the last changes, which no other member can be expected to do? */
+bool archive_has_left_changes(const struct archive *archive);
 
 enum archive_state {
     ARCHIVE_LOOKS, /* what the bucket has */
@@ -132,7 +135,7 @@ enum archive_state {
     ARCHIVE_SHIPS,
     ARCHIVE_STANDS_BY, /* another member ships */
     ARCHIVE_READ_ONLY,
-    ARCHIVE_FENCED, /* the archive is somebody else's */
+    ARCHIVE_FENCED, /* the archive is somebody else's, or missing */
     ARCHIVE_FAILED
 };
 const char *archive_state_name(enum archive_state state);

@@ -50,7 +50,7 @@ struct archive *child_start(struct archive *a, struct share_id id, bool (*job)(s
     child->job = job;
     child->io = a->io;
     child->host = a->host;
-    child->host.standing = NULL; /* nobody else writes a share, so it needs no lease */
+    child->host.standing = NULL; /* it writes its share as a standalone node would */
     child->log = a->log;
     child->bucket = a->bucket;
     child->fibers = a->fibers;

@@ -127,7 +127,7 @@ struct archive {
         int64_t interval_us, keep_us, grace_us, lease_us;
         int64_t restore_ms; /* 0: the newest state */
         unsigned keep_images;
-        uint64_t image_after, backlog_bytes, object_bytes;
+        uint64_t image_after, backlog_bytes, object_bytes, url_sum;
         bool is_read_only, takes_over, repairs, imports;
     } settings;
     bool has_data;
@@ -141,6 +141,7 @@ struct archive {
     uint64_t failures;                                   /* of the bucket, that were seen */
     bool has_complained;                                 /* of the bucket, since it has answered last */
     bool quits, looks_again;
+    _Atomic bool has_left_changes; /* archive_has_left_changes() */
     struct archive_report report;
     char why[ARCHIVE_SENTENCE_MAX]; /* the last function that returned false, unless it `quits` */
 
@@ -155,6 +156,7 @@ struct archive {
     struct manifest_source self; /* term 0: it is not the writer */
     uint64_t ticket;             /* this process's */
     struct tickets tickets;      /* its folder's; the root's alone */
+    bool is_expected, is_noted;  /* its directory names this archive: did at the start; lead_note_archive() */
     uint64_t witness;            /* a manifest of its own that it has not deleted: lead_is_witnessed() */
     uint32_t lineage;            /* of its cluster; 0: none, or not known yet */
     uint64_t timeline;           /* of a member's data */
@@ -326,6 +328,11 @@ bool lead_look(struct archive *a); /* a->stored becomes the newest */
 bool lead_commit(struct archive *a);
 /* The same if the lease wants that; else it looks now and then whether it is still the writer. */
 bool lead_keep(struct archive *a);
+bool lead_release(struct archive *a);           /* the writer's last manifest */
+int64_t lead_lease_us(const struct archive *a); /* the longer of its own and that of a->stored */
+/* After a look or a commit: stores in the data directory that the archive exists, and that archive-take-over
+ * has acted. What fails is tried again by the next call. */
+void lead_note_archive(struct archive *a);
 /* Before the folder's data depends on it; tries until that works. */
 bool lead_store_ticket(struct archive *a);
 /* Is the bucket still the one that it has written? Somebody may have emptied it, or put a copy back. */
@@ -340,7 +347,7 @@ bool lead_read(struct archive *a, uint64_t number); /* a->stored becomes that ma
 /* Has the last writer run in this node's directory, which therefore has all that it archived (A3)? */
 bool lead_has_writers_directory(const struct archive *a);
 bool lead_start_empty(struct archive *a, enum archive_start start, enum config_log level, const char *why);
-/* A member: has nobody written since the last look, for so long that every other member would have? */
+/* Has nobody written since the last look, for so long that any writer would have? */
 bool lead_is_deserted(struct archive *a, bool *deserted);
 
 /* ---- import.c ---- */

@@ -1,8 +1,9 @@
-/* Who writes: finding the newest manifest, claiming the next one, and the lease among a cluster's members.
+/* Who writes: finding the newest manifest, claiming the next one, and the lease.
  *
- * A node that is alone takes the archive at once: who has written it before is dead, or is to be replaced.
- * Members wait until no manifest has come for archive-lease, by their own clocks. The lease only saves work:
- * what is safe does not depend on it (A1).
+ * The writer adds a manifest three times in each archive-lease, and releases the lease in its last one. Others
+ * wait, by their own clocks, until none has come for that long. So does the writer's own directory after a
+ * crash, since it could be a copy. The lease keeps a live writer in place; the archive's integrity does not
+ * depend on it (A1). Shares have none, since only a member that its cluster has admitted writes one.
  *
  * Old manifests are deleted, so a writer that has slept could create one for the second time. That takes a
  * grace at least: so twice in that time a writer looks whether there is a later one than its own. */
@@ -13,8 +14,10 @@
 #include "base/moment.h"
 #include "base/mutant.h"
 #include "persist/archive/timeline.h"
+#include "persist/wal/one_start.h"
 
 #define SINGLE_PROBES 8
+#define LEASE_MAX_US  (UINT16_MAX * INT64_C(1000000))
 #define DAMAGED_MAX   8 /* newest manifests in a row that cannot be read */
 
 /* ---- looking ---- */
@@ -107,7 +110,7 @@ bool lead_read(struct archive *a, uint64_t number)
     return read_newest(a, number, 3);
 }
 
-bool lead_look(struct archive *a)
+static bool look_once(struct archive *a)
 {
     uint64_t newest;
     for (int looks = 1;; looks++) {
@@ -117,6 +120,29 @@ bool lead_look(struct archive *a)
         if (is_empty(a)) return true;
         if (looks == 3 || !task_sleep(&a->main, a->settings.interval_us)) return false; /* listings lag */
     }
+}
+
+bool lead_look(struct archive *a)
+{
+    const enum archive_state state = a->report.state;
+    if (!look_once(a)) return false;
+    if (a->stored.number || !a->is_expected) return true;
+    archive_enter(a, ARCHIVE_FENCED);
+    archive_fail(
+        a, "The archive is empty, though it had data at an earlier start. Archiving waits for it: check "
+           "archive-url and its volume. To begin a new archive there, start with `--archive-take-over yes`");
+    archive_warn(a);
+    while (!a->stored.number)
+        if (!member_pause(a, a->settings.lease_us / 3) || !look_once(a)) return false;
+    archive_enter(a, state);
+    return true;
+}
+
+void lead_note_archive(struct archive *a)
+{
+    if (a != a->root || a->is_noted || !a->stored.number) return;
+    a->is_noted = word_file_store(a->io, a->folder, WORD_FILE_ARCHIVE, a->settings.url_sum) == 0 &&
+                  (!a->settings.takes_over || one_start_store(a->io, a->folder, a->log->options) == 0);
 }
 
 /* ---- writing ---- */
@@ -148,6 +174,8 @@ bool lead_commit(struct archive *a)
     int64_t began_us = a->now_us;
     next->number = a->stored.number + 1;
     next->head.time_ms = archive_time_ms(a);
+    next->head.lease_s =
+        (uint16_t)(a->settings.lease_us < LEASE_MAX_US ? a->settings.lease_us / 1000000 : UINT16_MAX);
     object->len = 0;
     if (!task_reserve(&a->main, object, before + parts)) return false;
     manifest_write(next, object->bytes);
@@ -160,13 +188,27 @@ bool lead_commit(struct archive *a)
     manifest_copy(&a->stored, next);
     a->told = a->recent.len;
     a->committed_us = began_us;
+    lead_note_archive(a);
     return true;
 }
 
 bool lead_keep(struct archive *a)
 {
-    if (a->host.standing && a->now_us >= a->committed_us + a->settings.lease_us / 3) return lead_commit(a);
+    if (MUTANT(idle_writer_is_silent) && !a->host.standing) a->committed_us = a->now_us;
+    if (a == a->root && a->now_us >= a->committed_us + a->settings.lease_us / 3) return lead_commit(a);
     return !is_unsure(a) || confirm(a, a->stored.number);
+}
+
+bool lead_release(struct archive *a)
+{
+    a->next.head.flags = MANIFEST_RELEASED;
+    return lead_commit(a);
+}
+
+int64_t lead_lease_us(const struct archive *a)
+{
+    const int64_t stored_us = a->stored.head.lease_s * INT64_C(1000000);
+    return stored_us > a->settings.lease_us ? stored_us : a->settings.lease_us;
 }
 
 bool lead_is_witnessed(struct task *task, bool *is_witnessed)
@@ -252,7 +294,46 @@ bool lead_has_writers_directory(const struct archive *a)
     return ticket && a->stored.head.reached <= ticket->end;
 }
 
+/* When a member has released the lease, another one may be about to take it. */
+static bool is_released(const struct manifest *m)
+{
+    return !m->number || (m->head.flags & MANIFEST_RELEASED && !m->head.lineage && !m->generation.id);
+}
+
+/* One new manifest may be the delayed request of a writer that has died, but not two. A member also accepts a
+ * recent one, since a node that restores shares writes seldom. */
+bool lead_is_deserted(struct archive *a, bool *deserted)
+{
+    const uint64_t first = a->stored.number;
+    const int64_t began_ms = archive_time_ms(a), lease_us = lead_lease_us(a);
+    const int leases = a->has_data && !a->stored.head.lineage ? 1 : 2; /* members need time to take over */
+    *deserted = true;
+    for (uint64_t seen = 0;
+         *deserted && seen != a->stored.number && (a->host.standing || !is_released(&a->stored));) {
+        seen = a->stored.number;
+        archive_say(a, CONFIG_LOG_NOTICE,
+                    "Waiting up to %.0f s to see whether another node is writing the archive",
+                    leases * (double)lease_us / 1e6);
+        for (int i = 0; i < 4 * leases && a->stored.number == seen; i++)
+            if (!task_sleep(&a->main, lease_us / 4) || !lead_look(a)) return false;
+        const bool is_recent = a->stored.head.time_ms >= began_ms || MUTANT(late_manifest_is_a_writer);
+        *deserted = a->stored.number <= first + (a->host.standing && is_recent ? 0 : 1);
+    }
+    return true;
+}
+
 /* ---- a node that is alone ---- */
+
+/* It does not wait for a live writer, or it would take over at that one's next restart. */
+static bool await_lease(struct archive *a)
+{
+    bool is_deserted = a->settings.takes_over || a->settings.is_read_only;
+    if (!is_deserted && !lead_is_deserted(a, &is_deserted)) return false;
+    if (is_deserted) return true;
+    archive_enter(a, ARCHIVE_FENCED);
+    return archive_fail(a, "another server is writing it. Stop that one first, or start a test copy with "
+                           "`--archive-read-only yes`. To replace it, start with `--archive-take-over yes`");
+}
 
 /* A4 */
 static bool may_write(struct archive *a)
@@ -260,8 +341,8 @@ static bool may_write(struct archive *a)
     const struct manifest_head *head = &a->stored.head;
     char text[MOMENT_TEXT_MAX];
     const struct ticket *own = tickets_find(&a->tickets, head->ticket);
-    if (!a->stored.number || a->settings.takes_over) return true;
-    if (lead_has_writers_directory(a) && !a->stored.generation.id) return true;
+    if (a->settings.takes_over) return true;
+    if ((!head->image_count || lead_has_writers_directory(a)) && !a->stored.generation.id) return true;
     archive_enter(a, ARCHIVE_FENCED);
     if (a->stored.generation.id)
         return archive_fail(
@@ -287,6 +368,7 @@ static bool take_with_data(struct archive *a)
     do {
         if (!lead_look(a) || !may_write(a)) return false;
         archive_decide(a, ARCHIVE_START_GOES_ON);
+        if (!await_lease(a) || !may_write(a)) return false;
         if (lead_claim(a, false)) return true;
     } while (a->report.state == ARCHIVE_FENCED);
     return false;
@@ -304,18 +386,6 @@ bool lead_start_empty(struct archive *a, enum archive_start start, enum config_l
     if (!lead_store_timeline(a) || (!a->settings.is_read_only && !lead_store_ticket(a))) return false;
     archive_say(a, level, "Not restoring from the archive: %s", why);
     archive_decide(a, start);
-    return true;
-}
-
-bool lead_is_deserted(struct archive *a, bool *deserted)
-{
-    uint64_t number = a->stored.number;
-    archive_say(a, CONFIG_LOG_NOTICE,
-                "Waiting up to %.0f s to see whether another cluster member is writing the archive",
-                2 * (double)a->settings.lease_us / 1e6);
-    for (int i = 0; i < 8 && a->stored.number == number; i++)
-        if (!task_sleep(&a->main, a->settings.lease_us / 4) || !lead_look(a)) return false;
-    *deserted = a->stored.number == number;
     return true;
 }
 
@@ -351,11 +421,7 @@ static bool fill_folder(struct archive *a)
         }
         if (has_nothing(a) && (is_member || a->settings.is_read_only)) break;
         if (!has_nothing(a) && !(is_member && is_restored_already(a)) && !restore_choose(a)) return false;
-        const int64_t began_ms = archive_time_ms(a);
-        if (is_member && !lead_is_deserted(a, &deserted)) return false;
-        /* The request of a writer that has died can arrive late. One that lives writes again. */
-        const bool is_late = !deserted && a->stored.head.time_ms < began_ms;
-        if (is_late && !MUTANT(late_manifest_is_a_writer) && !lead_is_deserted(a, &deserted)) return false;
+        if (!(is_member ? lead_is_deserted(a, &deserted) : await_lease(a))) return false;
         if (!deserted) return join_writer(a);
         if (!has_nothing(a) && !restore_choose(a)) return false;
         a->timeline = a->settings.restore_ms ? timeline_make(a->settings.restore_ms, a->stored.head.chain)
@@ -387,6 +453,9 @@ bool lead_run(struct archive *a)
     if (error) archive_fail(a, "%.500s/" LOG_TICKETS ": %s", a->folder, strerror(-error));
     if (error && !a->tickets.count) return false;
     if (error) archive_warn(a); /* the disk is full, perhaps: the node serves all the same */
+    uint64_t url_sum;
+    word_file_load(a->io, a->folder, WORD_FILE_ARCHIVE, &url_sum);
+    a->is_expected = url_sum == a->settings.url_sum && !a->settings.takes_over && !a->settings.is_read_only;
     if (!a->has_data && !fill_folder(a)) return false;
     if (import_needs_admission(a) && !import_admit(a)) return false;
     if (a->settings.is_read_only || a->host.standing) archive_decide(a, ARCHIVE_START_GOES_ON);
@@ -396,5 +465,6 @@ bool lead_run(struct archive *a)
         archive_enter(a, ARCHIVE_READ_ONLY);
         return true;
     }
-    return a->host.standing ? member_run(a) : (a->self.term || take_with_data(a)) && ship_run(a);
+    return a->host.standing ? member_run(a)
+                            : (a->self.term || take_with_data(a)) && ship_run(a) && lead_release(a);
 }

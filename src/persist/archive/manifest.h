@@ -110,7 +110,7 @@ struct manifest_span {
 };
 
 enum manifest_flag {
-    MANIFEST_RELEASED = 1, /* the writer has ended: another member need not wait */
+    MANIFEST_RELEASED = 1, /* the writer has ended: the next one need not wait */
     MANIFEST_CUT_OFF = 2   /* archive_standing.is_cut_off: other members need not leave it the lease */
 };
 
@@ -124,7 +124,7 @@ struct manifest_head {
     uint64_t packs, recent;         /* the next pack's index; the first manifest whose parts are in none */
     uint64_t log_bytes, log_packed; /* of all parts of the log that there have been */
     uint16_t image_count, span_count;
-    uint32_t flags;
+    uint16_t flags, lease_s; /* the writer's archive-lease, rounded down; 0 before release 0.6.0 */
 };
 
 /* All zeros if the writer is a standalone node, or runs 0.1.0. */

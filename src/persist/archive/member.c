@@ -159,8 +159,9 @@ void member_warn_of_replacement(struct archive *a, uint64_t lacking)
 /* A member that is cut off waits longer, and its own lease does not hold back one that is not. */
 static bool is_lease_free(const struct archive *a, const struct standby *standby, bool is_cut_off)
 {
-    const int64_t lease_us = a->settings.lease_us;
-    return !a->stored.number || lead_has_writers_directory(a) || a->stored.head.flags & MANIFEST_RELEASED ||
+    const int64_t lease_us = lead_lease_us(a);
+    return !a->stored.number || a->stored.head.ticket == a->ticket ||
+           a->stored.head.flags & MANIFEST_RELEASED ||
            a->now_us >= standby->renewed_us + lease_us + (is_cut_off ? lease_us / 2 : 0);
 }
 
@@ -190,6 +191,7 @@ static bool try_lease(struct archive *a, struct standby *standby, const struct a
     if (number && !a->was_up_to_date && !compare(a, standby, standing, &relation)) return false;
     const uint64_t epoch = share_covered_epoch(a);
     if (!lead_look(a)) return false;
+    lead_note_archive(a);
     share_follow(a, standing, epoch);
     if (a->stored.number != number) {
         if (!a->stored.generation.id) a->report.covered_us = a->now_us;
@@ -265,8 +267,7 @@ static bool lead(struct archive *a)
         if (!share_end(a) || !ship_run(a)) return false;
         goes_on = !atomic_load(&a->stop) && (a->next.generation.id || member_standing(a).has_factor);
     }
-    a->next.head.flags = MANIFEST_RELEASED;
-    return lead_commit(a);
+    return lead_release(a);
 }
 
 bool member_run(struct archive *a)

@@ -13,7 +13,8 @@
  *  SHIPS      It has claimed a term, and is not read-only.
  *  STANDS_BY  It is a member's root, and follows no WAL.
  *  READ_ONLY  It has no term. Final.
- *  FENCED     It has no term: another writer was first, or the archive has data that this node lacks.
+ *  FENCED     It has no term: another writer was first, or the archive is missing, or has data that this node
+ *             lacks.
  *  FAILED     It has no term. Final. */
 #ifndef WEFT_PERSIST_ARCHIVE_STATE_H
 #define WEFT_PERSIST_ARCHIVE_STATE_H

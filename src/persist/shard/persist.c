@@ -964,6 +964,7 @@ void persist_stop(struct node *node)
     node->host.log_join(node->host.context, node->log);
     if (!had_failed && atomic_load(&node->log->error)) node->exit_status = 1;
     if (node->archive) node->host.archive_join(node->host.context, node->archive);
+    if (node->archive && archive_has_left_changes(node->archive)) node->exit_status = 1;
 }
 
 void persist_close(struct node *node)

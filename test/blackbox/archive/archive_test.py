@@ -13,8 +13,9 @@ import threading
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from archives import (Bucket, digest, draws, field, flip, moment, refuses, shipped, shipped_by, spawn,  # noqa: E402
-                      write, writer_of, writers_of)
+from archives import (LONG_LEASE, SHORT_LEASE, TAKE_OVER, Bucket, digest, draws, field, flip, member,  # noqa: E402
+                      moment, refuses, says, shipped, shipped_by, spawn, stops_unarchived, write, writer_of,
+                      writers_of)
 from cluster import Cluster, Writers, at_once  # noqa: E402
 from harness import Suite, equal, reference, true, wait_until  # noqa: E402
 from resp import ConnectionClosed  # noqa: E402
@@ -58,7 +59,7 @@ def another_machine_has_everything(t):
 @suite.test
 def a_polite_stop_ships_the_rest(t):
     """... of data that was there before the archive, too; and a restart goes on where that was."""
-    bucket = Bucket(t, '--archive-interval', '1h', '--archive-grace', '2h')
+    bucket = Bucket(t, '--archive-interval', '1h', '--archive-grace', '2h', *LONG_LEASE)
     s = t.start(args=['--save', '3600 1'])
     write(s)
     s.args += bucket.args
@@ -123,7 +124,7 @@ def machines_are_lost_under_load(t):
 
 @suite.test
 def one_request_an_interval_and_none_without_changes(t):
-    s = Bucket(t).node()
+    s = Bucket(t, *LONG_LEASE).node()
     shipped(s)
     before, began = int(field(s, 'puts')), time.monotonic()
     for _ in range(100):
@@ -142,7 +143,72 @@ def one_request_an_interval_and_none_without_changes(t):
 # ---- who may write
 
 @suite.test
-def the_second_writer_fences_the_first(t):
+def an_idle_writer_renews_its_lease_three_times_in_each(t):
+    s = Bucket(t).node()
+    shipped(s)
+    began, before = time.monotonic(), s.info('archive')
+    wait_until(lambda: int(field(s, 'puts')) > int(before['archive_puts']) + 5, 60, 'it renews')
+    after = s.info('archive')
+    true(int(after['archive_puts']) - int(before['archive_puts']) <= (time.monotonic() - began) / 0.1 + 1, after)
+    equal([after[name] for name in ('archive_gets', 'archive_lists')],
+          [before[name] for name in ('archive_gets', 'archive_lists')])
+
+
+@suite.test
+def a_live_writer_keeps_its_archive_and_a_stopped_one_releases_it(t):
+    """The others have a shorter lease, and go by the writer's."""
+    bucket = Bucket(t, '--durable')
+    live, copy = bucket.node('--archive-lease', '3s'), bucket.node(start=False)
+    write(live)
+    shipped(live)
+    live.copy_data(copy.dir, without=['pid'])
+    copy.start().conn()('FLUSHALL')
+    refuses(bucket.node(start=False), 'another server is writing it')
+    says(copy, b'STOPPED ARCHIVING: another server is writing it')
+    write(live)
+    want = shipped(live)
+    live.stop()
+    stops_unarchived(copy)
+    heir = bucket.node()
+    equal(digest(heir), want)
+    true(b'Waiting up to' not in heir.log(), heir.log_tail())
+
+
+@suite.test
+def the_copy_of_a_members_directory_stands_by(t):
+    bucket = Bucket(t, '--archive-lease', '3s')
+    live, copy = (member(t, 1, *bucket.args, start=start) for start in (True, False))
+    write(live)
+    shipped(live)
+    live.copy_data(copy.dir, without=['pid'])
+    number = int(field(live, 'manifest'))
+    copy.start()
+    wait_until(lambda: int(field(copy, 'manifest')) > number + 2, 60, 'the copy sees the lease renewed')
+    equal((field(live, 'state'), field(copy, 'state'), field(copy, 'puts')), ('shipping', 'standby', '0'))
+    copy.kill()
+
+
+@suite.test
+def a_take_over_acts_once(t):
+    bucket = Bucket(t)
+    first = bucket.node()
+    shipped(first)
+    first.stop(keeps_dir=True)
+    for _ in range(2):
+        second = bucket.node()
+        write(second)
+        want = shipped(second)
+        second.stop()
+        if TAKE_OVER[0] not in first.args:
+            first.args += TAKE_OVER
+            equal(shipped(first.start()), bucket.digest())
+            first.stop(keeps_dir=True)
+    refuses(first, 'Ignoring `archive-take-over`')
+    equal(bucket.digest(), want)
+
+
+@suite.test
+def a_take_over_fences_the_writer(t):
     bucket = Bucket(t)
     first = bucket.node()
     write(first)
@@ -150,7 +216,7 @@ def the_second_writer_fences_the_first(t):
     equal(bucket.digest(), want, 'who only reads fences nobody')
     write(first)
     want = shipped(first)
-    second = bucket.node()
+    second = bucket.node(*TAKE_OVER)
     equal(digest(second), want)
     write(first)
     wait_until(lambda: b'THIS NODE HAS STOPPED ARCHIVING' in first.log(), 10, 'the first one says so')
@@ -159,20 +225,18 @@ def the_second_writer_fences_the_first(t):
     write(second)
     want, own = shipped(second), digest(first)
     equal(bucket.digest(), want)
-    try:
-        first.restart()
-    except servers.ServerFailed:
-        pass
-    true(first.process.wait(10) == 1 and b'by another node' in first.log(), first.log_tail())
+    stops_unarchived(first)
+    refuses(first, 'by another node')
     equal(bucket.digest(), want)
     first.args += ['--archive-take-over', 'yes']
     equal(shipped(first.start()), own)
     equal(bucket.digest(), own)
+    second.kill()
 
 
 @suite.test
 def other_data_and_stale_data_do_not_start(t):
-    bucket = Bucket(t)
+    bucket = Bucket(t, *LONG_LEASE)
     s, stale, clone = bucket.node('--durable'), bucket.node(start=False), t.start(['--durable'], start=False)
     write(s)
     shipped(s)
@@ -246,6 +310,74 @@ def without_its_bucket_a_node_with_data_serves(t):
     wait_until(lambda: len(segments(s)) <= 2, 10, 'the log lets go')
 
 
+def unmount(bucket):
+    bucket.leave()
+    os.mkdir(bucket.path)
+
+
+def mount(bucket):
+    os.rmdir(bucket.path)       # fails if anything was written to the mount point
+    bucket.come_back()
+
+
+@suite.test
+def a_start_before_the_mount_waits_for_the_archive(t):
+    for make in (lambda: bucket.node('--durable')), (lambda: member(t, 1, *SHORT_LEASE, *bucket.args)):
+        bucket = Bucket(t)
+        s = make()
+        shipped(s)
+        s.stop(keeps_dir=True)
+        unmount(bucket)
+        write(s.start())
+        wait_until(lambda: b'Archiving has stopped' in s.conn()('DOCTOR'), 60, 'DOCTOR reports it')
+        true('The archive is empty' in field(s, 'last_error'), field(s, 'last_error'))
+        mount(bucket)
+        equal(shipped(s), bucket.digest())
+
+
+@suite.test
+def a_new_archive_needs_another_url_or_a_take_over(t):
+    bucket, other = Bucket(t), Bucket(t)
+    s = bucket.node()
+    write(s)
+    shipped(s)
+    s.args = [*SHORT_LEASE, *other.args]
+    equal(shipped(s.restart()), other.digest())
+    s.stop(keeps_dir=True)
+    unmount(other)
+    says(s.start(), b'The archive is empty, though')
+    stops_unarchived(s)
+    s.args += TAKE_OVER
+    equal(shipped(s.start()), other.digest())
+
+
+@suite.test
+def nothing_is_written_to_another_volume_at_the_same_path(t):
+    bucket, other = Bucket(t), Bucket(t)
+    for each in other, bucket:
+        s = each.node()
+        shipped(s)
+        if each is other:
+            s.stop()
+    before = other.contents()
+    for volume in None, other.path:
+        with s.suspended():
+            unmount(bucket)
+            if volume:
+                os.rename(volume, bucket.path)
+        write(s)
+        written_ms, failures = time.time() * 1000, int(field(s, 'failed_requests'))
+        wait_until(lambda: int(field(s, 'failed_requests')) > failures + 2, 60, 'requests fail')
+        true('no longer there' in field(s, 'last_error'), field(s, 'last_error'))
+        true(int(field(s, 'newest_time_ms')) < written_ms, 'the writes do not count as archived')
+        if volume:
+            os.rename(bucket.path, volume)
+            os.mkdir(bucket.path)
+        mount(bucket)
+        equal(shipped(s), bucket.digest())
+    equal((other.contents(), bucket.verify()[0]), (before, 0))
+
+
 @suite.test
 def a_backlog_has_a_bound(t):
     bucket = Bucket(t, '--archive-backlog-size', '100kb', '--durable')
@@ -287,7 +419,12 @@ def any_moment_is_restored(t):
     # The node goes on from there, and what it has left behind stays.
     s = bucket.node('--restore-at', history[1][0])
     equal(digest(s), history[1][1])
+    write(s)
+    want = shipped(s)
     s.kill()
+    equal(digest(s.start()), want, 'restore-at acts once')
+    s.stop(keeps_dir=True)
+    s.args[-1] = history[0][0]
     refuses(s, 'restore-at requires a node without data')
     s.args = bucket.args
     write(s.start())
@@ -300,7 +437,7 @@ def any_moment_is_restored(t):
 def what_is_of_no_use_goes(t):
     """By count, by age, and what a writer has left behind; nothing of others."""
     bucket = Bucket(t, *SMALL, '--archive-image-after', 0, '--archive-keep-images', 2, '--archive-grace', '200ms')
-    s = bucket.node()
+    s = bucket.node(*LONG_LEASE)
     shipped(s)
     first = min(set(bucket.objects('data')) - set(bucket.packs()))     # an image
     orphan, foreign = first[:-1] + '7', os.path.join(bucket.path, 'data', 'notes.txt')
@@ -325,25 +462,26 @@ def what_is_of_no_use_goes(t):
 def a_writer_that_has_slept_knows_that_it_is_fenced(t):
     """The manifest that would have told it is deleted."""
     bucket = Bucket(t, '--archive-grace', '100ms')
-    first = bucket.node()
+    first = bucket.node(*LONG_LEASE)
     shipped(first)
     taken = os.path.join(bucket.path, 'manifest', '%015d' % (int(field(first, 'manifest')) + 3))
     write(first, 10)
     first.process.send_signal(servers.signal.SIGSTOP)
     try:
-        second = bucket.node()
+        second = bucket.node(*TAKE_OVER)
         wait_until(lambda: write(second, 10) or bucket.objects('manifest')[0] > taken, 20, 'old manifests go')
     finally:
         first.process.send_signal(servers.signal.SIGCONT)
     wait_until(lambda: write(first, 10) or field(first, 'state') == 'fenced', 10, 'it is fenced')
     equal(shipped(second), bucket.digest())
+    stops_unarchived(first)
 
 
 # ---- damage
 
 @suite.test
 def every_damage_is_found(t):
-    bucket = Bucket(t, *SMALL, '--durable')
+    bucket = Bucket(t, *SMALL, '--durable', *LONG_LEASE)
     s = bucket.node()
     shipped(s)
     write(s)
@@ -370,8 +508,8 @@ def every_damage_is_found(t):
         shutil.copy(bucket.path + '.kept', path)
     equal(bucket.digest(), last)
     flip(manifest)
-    refuses(bucket.node(start=False), '--repair yes')
-    s = bucket.node('--repair', 'yes')
+    refuses(bucket.node(*TAKE_OVER, start=False), '--repair yes')
+    s = bucket.node(*TAKE_OVER, '--repair', 'yes')
     equal(shipped(s), want)
     equal(bucket.digest(), want)
 
@@ -386,13 +524,14 @@ def the_writer_goes_on_after_a_restore_that_has_failed(t):
     shipped(s)
     s.conn().pipeline([('SELECT', 3), ('SET', 'a', 1)])
     shipped(s)
+    s.stop(keeps_dir=True)
     refuses(bucket.node('--databases', 2, start=False), '`databases`')
-    s.restart()
-    write(s, 5)
+    write(s.start(), 5)
     want = shipped(s)
+    s.stop(keeps_dir=True)
     flip(max(bucket.objects('manifest'), key=os.path.getsize))
     refuses(bucket.node(start=False), 'is damaged')
-    s.restart()
+    s.start()
     equal((shipped(s), bucket.digest()), (want, want))
     status, said = bucket.verify()
     true(status == 1 and 'the WAL is truncated' in said, said)
@@ -456,7 +595,9 @@ def a_bucket_that_was_emptied_fills_again(t):
     bucket.leave()
     write(s)
     wait_until(lambda: field(s, 'last_error'), 10, 'a request fails')
-    os.mkdir(bucket.path)
+    for path in glob.glob(bucket.path + '.away/*/*'):
+        os.remove(path)
+    bucket.come_back()
     wait_until(lambda: b'deleted from the bucket' in s.log(), 10, 'it notices')
     equal(shipped(s), bucket.digest())
     s.args += ['--archive-grace', '100ms']
@@ -470,7 +611,7 @@ def a_bucket_that_was_emptied_fills_again(t):
 def a_writer_leaves_another_archive_in_its_bucket_alone(t):
     """... which has begun with the same numbers."""
     bucket = Bucket(t, '--archive-grace', '200ms')
-    old = bucket.node()
+    old = bucket.node(*LONG_LEASE)
     wait_until(lambda: write(old, 5) or int(field(old, 'manifest')) > 20, 10, 'it is ahead')
     wait_until(lambda: len(bucket.objects('manifest')) == 8, 10, 'it rests')
     old.process.send_signal(servers.signal.SIGSTOP)
@@ -485,6 +626,7 @@ def a_writer_leaves_another_archive_in_its_bucket_alone(t):
         old.process.send_signal(servers.signal.SIGCONT)
     wait_until(lambda: field(old, 'state') == 'fenced', 10, 'it is fenced')
     equal(bucket.digest(), want)
+    stops_unarchived(old)
 
 
 def fetched_percent(s):
@@ -526,7 +668,7 @@ def check_loading_during_download(t, from_snapshot):
             c.pipeline([('SET', i, rng.randbytes(4000)) for i in range(first, first + 10)] + [('WAITAOF', 1, 0, 0)])
     if from_snapshot:
         save(s)
-        s.args = bucket.args
+        s.args = [*SHORT_LEASE, *bucket.args]
         s.restart()
     want = shipped(s)
     s.kill()

@@ -53,11 +53,33 @@ def check_takeover(t, store):
     first = start(t, store)
     write_and_ship(first)
     equal((first.info()['archive_store_fences'], 'archive-unfenced' in findings(first)), ('yes', False))
-    second = start(t, store)
+    second = start(t, store, '--archive-take-over', 'yes')
     equal(second.conn()('GET', 'k'), b'v')
     first.conn()('SET', 'k', 'late')
     wait_until(lambda: first.info()['archive_state'] == 'fenced', PATIENCE_S, 'the first node is fenced')
+    first.kill()
     t.stop_all()
+
+
+@suite.test
+def a_live_writer_is_left_alone_and_an_empty_prefix_is_waited_for(t):
+    with MockStore() as store:
+        s = start(t, store, '--archive-lease', '3s')
+        write_and_ship(s)
+        second = start_loading(t, store)
+        equal(second.process.wait(PATIENCE_S), 1)
+        true(b'another server is writing it' in second.log(), second.log_tail())
+        second.kill()
+        s.stop(keeps_dir=True)
+        objects = dict(store.objects)
+        store.objects.clear()
+        s.start()
+        wait_until(lambda: s.info()['archive_state'] == 'fenced', PATIENCE_S, 'it misses the archive')
+        equal(store.objects, {})
+        with store.lock:
+            store.objects.update(objects)
+        write_and_ship(s)
+        t.stop_all()
 
 
 @suite.test

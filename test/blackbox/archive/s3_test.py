@@ -72,7 +72,7 @@ def encrypted_on_the_way_and_at_rest(t):
     true(all(key.startswith('a=1/b+c/') for key in keys_in('sealed')), keys_in('sealed'))
     status, _, _ = g.ask('GET', '/sealed/' + keys_in('sealed')[0].replace('=', '%3D').replace('+', '%2B'))
     equal(status, 400, 'the gateway gives what is encrypted only over TLS')
-    same_keys(contents(node(t, url, env=trust)), wanted)
+    same_keys(contents(node(t, url, '--archive-take-over', 'yes', env=trust)), wanted)
     for wrong, words in [(url, 'certificate'),
                          (url.replace('127.0.0.1', '127.1') + '&ca-file=' + g.path('ca.crt'), 'hostname mismatch')]:
         status, said = verify(t, wrong, {'SSL_CERT_FILE': g.path('s3.crt')})
@@ -96,10 +96,11 @@ def a_second_writer_fences_the_first_and_old_objects_go(t):
     first = node(t, url, *small)
     write(first)
     wanted, old = shipped(first), [key for key in keys_in('shared') if key.startswith('data/')]
-    second = node(t, url, *small)
+    second = node(t, url, *small, '--archive-take-over', 'yes')
     equal(shipped(second), wanted)
     write(first)
     wait_until(lambda: field(first, 'state') == 'fenced', 10, 'the first is fenced')
+    first.kill()
     wait_until(lambda: write(second) or not set(old) & set(keys_in('shared')), 20, 'the first image goes', 0.2)
     shipped(second)
     status, said = verify(t, url)
@@ -117,7 +118,7 @@ def outages_cost_no_data(t):
     shipped(s)
     wanted = contents(s)
     s.kill()
-    same_keys(contents(node(t, url, shards=3)), wanted)
+    same_keys(contents(node(t, url, '--archive-take-over', 'yes', shards=3)), wanted)
 
 
 if __name__ == '__main__':

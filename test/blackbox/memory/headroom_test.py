@@ -28,7 +28,7 @@ MB = 1 << 20
 CACHE = ('--maxmemory', LIMIT_MB * MB, '--maxmemory-policy', 'allkeys-lru')
 SAVES = ('--save-rdb', 'yes')
 FROM_FILES = b'Writing weft.rdb from the data files'
-DEFAULT_INTERVAL = ('--archive-interval', '1s')
+DEFAULT_INTERVAL = ('--archive-interval', '1s', '--archive-lease', '10s', '--archive-take-over', 'yes')
 NO_REWRITE = ('--auto-aof-rewrite-percentage', 0)
 NOISE = random.Random(1).randbytes(32 * MB)
 LIBRARY = "#!lua name=one\nredis.register_function('one', function() return 1 end)"
