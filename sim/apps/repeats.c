@@ -330,9 +330,12 @@ static void play_restore(struct run *run)
     CHECK(importer);
     maybe_crash_one(run);
     check_with_home(run, "after a restore");
-    repeats_of(run)->options[importer->index][0] = '\0';
+    const bool leaves_option = run->plan.logs[importer->index] != PLAN_KEEPS_NOTHING;
+    if (!leaves_option) repeats_of(run)->options[importer->index][0] = '\0';
     remove_some(importer);
     check(run, "after removals");
+    if (leaves_option) nemesis_crash(importer, IO_SIM_KILL, false, 0);
+    check_with_home(run, "after a restart that repeats the import");
 
     run_note(run, "  node %d returns with its old disk", old->id);
     old->restart_at_us = run_now_us(run) + (int64_t)draw_length(&repeats_of(run)->prng, 4000) * 1000;

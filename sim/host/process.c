@@ -196,6 +196,7 @@ static bool serve(struct process *process, const struct node_host *host, int sha
         return false;
     }
     process->node = start_node(host, &process->config, first, process->run->plan.partition_limit);
+    if (!process->node) io_destroy(first);
     if (process->node && process->node->log)
         process->node->log->segment_bytes = process->run->plan.segment_bytes;
     if (process->node && process->node->cluster) process->node->cluster->crdt.context = process;
@@ -242,6 +243,7 @@ bool process_start(struct process *process, int shards)
     process->heap_before = process->heap;
     bool serves = serve(process, &host, shards, sentence, sizeof sentence);
     heap_use(heap);
+    if (depot_expects_refusal(process) && !process->node) return process_start(process, shards);
     if (!serves) {
         if (process->node && ((run->plan.world_rate[IO_SIM_NET_LISTEN_ERROR] && strstr(sentence, "listen")) ||
                               (run->plan.log_fails && strstr(sentence, "Cannot use the data directory")))) {

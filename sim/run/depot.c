@@ -20,6 +20,7 @@
 #define SWEEP_US    (5 * SECOND_US) /* that deleting takes, one object after the other */
 #define MARKS_MAX   4096
 #define RIVALS_MAX  256
+#define IMPORTED "backup.rdb"
 #define FAIL(run, ...) run_fail(run, ORACLE_ARCHIVE, NULL, __VA_ARGS__)
 
 struct rival {
@@ -27,6 +28,7 @@ struct rival {
     struct archive *archive; /* NULL: there is none */
     struct log *log;         /* never runs; NULL: it only verifies */
     struct config config;
+    bool takes_over;
     int64_t until_us;
     uint64_t newest; /* manifest, when it began */
     char said[2 * ARCHIVE_SENTENCE_MAX];
@@ -38,6 +40,7 @@ struct depot {
     struct object_store *store;
     struct archived *archived;
     int64_t cut_until_us; /* 0: it is not */
+    int64_t renewed_us; /* then the newest manifest came */
     struct rival rival;
     uint32_t rival_lives[RIVALS_MAX]; /* a claim may arrive when its rival has gone */
     int rivals;
@@ -47,6 +50,9 @@ struct depot {
     int64_t acts_at_us; /* its operator, as it ships no more; 0: all is well */
     bool is_fenced, takes_over, is_empty;
     int64_t restore_at_us; /* 0: the newest state */
+    /* Options for one start stay on its command line until its disk is lost. */
+    bool leaves_options, imports, has_changed_file;
+    char restore_at[32];
     struct mark_of_time {
         int64_t at_us;
         uint64_t epoch; /* could be restored by then */
@@ -67,11 +73,27 @@ static int64_t draw_us(struct depot *depot, int64_t most_us)
 
 /* ---- the store ---- */
 
+/* A rival that was not told to take over waits until the writer has been silent for a lease. */
+static void check_lease(struct run *run, const struct manifest *newest, bool was_held)
+{
+    struct depot *depot = run->depot;
+    const struct rival *rival = &depot->rival;
+    const int64_t silent_ms = (run_now_us(run) - depot->renewed_us) / 1000;
+    depot->renewed_us = run_now_us(run);
+    if (!rival->archive || rival->takes_over || newest->head.life != rival->archive->self.life) return;
+    if (was_held && newest->head.term == newest->number && silent_ms < run->plan.archive.lease_ms)
+        FAIL(run, "another machine takes the archive %" PRId64 " ms after its writer has renewed the lease", silent_ms);
+}
+
 static void changed(void *context, const char *key)
 {
     struct run *run = context;
     size_t len;
+    const struct manifest *newest = archived_newest(run->depot->archived);
+    const uint64_t number = newest->number;
+    const bool was_held = number && !(newest->head.flags & MANIFEST_RELEASED);
     archived_changed(run->depot->archived, key);
+    if (newest->number != number) check_lease(run, newest, was_held);
     if (run->options.follow)
         printf("%10.6f bucket %s %s\n", (double)(run_now_us(run) - run->start_us) / 1e6,
                object_store_peek(run->depot->store, key, &len) ? "has" : "drops", key);
@@ -83,6 +105,7 @@ void depot_begin(struct run *run)
     struct depot *depot = run->depot = calloc(1, sizeof *depot);
     CHECK(depot);
     prng_seed(&depot->prng, plan->seed);
+    depot->imports = depot->leaves_options = !run->plan.is_cluster && plan->seed % 2;
     depot->world = io_sim_node(run->world, "store");
     depot->rival.world = io_sim_node(run->world, "rival");
     depot->store = object_store_create(depot->world, &(struct object_store_config){.bucket = "bucket",
@@ -141,15 +164,49 @@ static int64_t wall_ms(const struct process *process, int64_t at_us)
     return (io_sim_realtime_us(process->world) - run_now_us(process->run) + at_us) / 1000;
 }
 
+/* The file has no keys, so a second import would lose all. Once it is imported, it may change or go. */
+static void prepare_import(struct process *process)
+{
+    static const char file[] = "REDIS0009\xff\0\0\0\0\0\0\0\0", other[] = "REDIS0009\xfe\0\xff\0\0\0\0\0\0\0\0";
+    struct depot *depot = process->run->depot;
+    struct io *io = io_create(process->world, &(int){0});
+    const uint64_t choice = prng_below(&depot->prng, 6);
+    if (!depot->covered)
+        io_file_store_atomic(io, IMPORTED, file, sizeof file - 1);
+    else if (depot->has_changed_file || choice == 0)
+        io_file_remove(io, IMPORTED);
+    else if (choice == 1)
+        io_file_store_atomic(io, IMPORTED, other, sizeof other - 1);
+    const int64_t bytes = io_file_size(io, IMPORTED); /* the disk may have failed */
+    depot->imports = depot->covered || bytes == sizeof file - 1;
+    depot->has_changed_file = depot->imports && bytes == sizeof other - 1;
+    if (depot->covered) MARK("archive.import_repeated");
+    io_destroy(io);
+}
+
 int depot_words(struct process *process, char **words)
 {
     struct depot *depot = process->run->depot;
     int count = common_words(process->run, words);
     int64_t ms = wall_ms(process, depot->restore_at_us);
+    if (depot->restore_at_us)
+        snprintf(depot->restore_at, sizeof depot->restore_at, "%" PRId64 ".%03d", ms / 1000, (int)(ms % 1000));
+    depot->has_changed_file &= depot->imports;
+    if (depot->imports) prepare_import(process);
+    if (depot->imports) add_words(depot, words, &count, "--import", IMPORTED);
     if (depot->takes_over) add_words(depot, words, &count, "--archive-take-over", "yes");
-    if (depot->restore_at_us) add_words(depot, words, &count, "--restore-at", "%" PRId64 ".%03d", ms / 1000, (int)(ms % 1000));
+    if (depot->restore_at[0]) add_words(depot, words, &count, "--restore-at", "%s", depot->restore_at);
     depot->acts_at_us = 0;
     return count;
+}
+
+bool depot_expects_refusal(const struct process *process)
+{
+    const struct depot *depot = process->run->depot;
+    if (!depot || !depot->has_changed_file) return false;
+    if (process->node) FAIL(process->run, "the node starts with `--import` of a file that has changed");
+    MARK("archive.changed_import_refused");
+    return true;
 }
 
 /* ---- the rival ---- */
@@ -172,7 +229,7 @@ static bool rival_plays(void *context, bool is_image, const uint8_t *blocks, siz
     return true; /* what they mean is judged when the node loads them */
 }
 
-enum rival_kind { RIVAL_ALONE, RIVAL_MEMBER, RIVAL_VERIFIES };
+enum rival_kind { RIVAL_TAKES_OVER, RIVAL_MEMBER, RIVAL_VERIFIES, RIVAL_ALONE, RIVAL_KINDS };
 
 static void rival_begin(struct run *run, enum rival_kind kind, int64_t until_us)
 {
@@ -189,6 +246,7 @@ static void rival_begin(struct run *run, enum rival_kind kind, int64_t until_us)
     config_arguments_parse(&arguments, 1 + common_words(run, words + 1), words);
     CHECK(start_load_config(&rival->config, io, &arguments, NULL, error));
     config_arguments_free(&arguments);
+    rival->config.archive_take_over = rival->takes_over = kind == RIVAL_TAKES_OVER;
     rival->log = kind == RIVAL_VERIFIES ? NULL : log_create(&(struct log_host){0}, io, "", &(struct log_place){0}, false);
     CHECK(!rival->log || io_dir_make(io, rival->log->folder) == 0);
     rival->archive = archive_create(&host, io, &rival->config, rival->log, NULL, error);
@@ -240,7 +298,7 @@ int64_t depot_call_rival(struct process *process)
     struct run *run = process->run;
     struct depot *depot = run->depot;
     int64_t grace_us = run->plan.archive.grace_ms * INT64_C(1000), length_us = draw_us(depot, 4 * grace_us);
-    enum rival_kind kind = (enum rival_kind)(prng_below(&depot->prng, 4) % 3);
+    enum rival_kind kind = (enum rival_kind)(prng_below(&depot->prng, RIVAL_KINDS + 1) % RIVAL_KINDS);
     bool is_member = kind == RIVAL_MEMBER;
     if (depot->rival.archive || depot->rivals == RIVALS_MAX) return -1;
     if (is_member) length_us = 3 * grace_us + 6000 * (int64_t)run->plan.archive.lease_ms;
@@ -259,7 +317,8 @@ static void wipe(struct process *process)
     process->durable = depot->covered;
     process->flushed = 0;
     depot->is_empty = true;
-    depot->takes_over = false;
+    depot->takes_over = depot->imports = false;
+    depot->restore_at[0] = 0;
 }
 
 static void crash(struct process *process, int64_t downtime_us)
@@ -303,7 +362,7 @@ void depot_look_at(struct process *process)
     enum archive_state state = a->report.state;
     check_belief(run, a);
     if (process->kept) note_covered(depot, a->report.covered_epoch, run_now_us(run));
-    if (a->self.term) depot->takes_over = false;
+    if (a->self.term && !depot->leaves_options) depot->takes_over = false;
     if (a->is_recent_cut) FAIL(run, "node %d finds the archive damaged: %s", process->index, a->why);
     if (a->main.fiber || (state != ARCHIVE_FENCED && state != ARCHIVE_FAILED) || depot->acts_at_us) return;
     /* A member that lacks archived writes stands by in this state, and may be stopped in it. */
@@ -326,8 +385,8 @@ static void act(struct process *process)
     crash(process, draw_us(depot, SECOND_US));
     if (depot->is_fenced && prng_below(&depot->prng, 2))
         wipe(process);
-    else
-        depot->takes_over |= depot->is_fenced;
+    else if (depot->is_fenced)
+        depot->takes_over = !depot->takes_over; /* one that was left there needs a start without it */
 }
 
 /* Nothing that was changed after the moment. */
@@ -452,6 +511,22 @@ static void choose_moment(struct process *process)
     MARK("archive.restored_at");
 }
 
+/* A writer that reaches its store keeps the archive, even while nothing changes. */
+static void start_test_copy(struct run *run)
+{
+    struct depot *depot = run->depot;
+    const uint64_t term = archived_newest(depot->archived)->head.term;
+    rival_begin(run, RIVAL_ALONE, INT64_MAX);
+    for (int64_t end_us = run_now_us(run) + PATIENCE_US;
+         goes_on(run) && archive_start(depot->rival.archive) != ARCHIVE_START_REFUSED; pass(run, LOOK_US))
+        if (archived_newest(depot->archived)->head.term != term)
+            FAIL(run, "a second server has taken the archive from a writer that reaches it");
+        else if (run_now_us(run) > end_us)
+            FAIL(run, "a second server is not refused");
+    if (goes_on(run)) MARK("archive.test_copy_refused");
+    rival_end(depot);
+}
+
 void depot_judge(struct run *run)
 {
     struct depot *depot = run->depot;
@@ -463,12 +538,17 @@ void depot_judge(struct run *run)
     if (goes_on(run)) rival_begin(run, RIVAL_VERIFIES, INT64_MAX);
     for (int64_t end_us = run_now_us(run) + PATIENCE_US; goes_on(run) && depot->rival.archive; pass(run, LOOK_US))
         if (run_now_us(run) > end_us) FAIL(run, "verifying the archive does not end");
+    if (goes_on(run) && !run->plan.is_cluster) start_test_copy(run);
     if (!goes_on(run) || run->plan.is_cluster) return;
     crash(process, 0);
     if (plan_clock_is_true(&run->plan) && prng_below(&depot->prng, 4)) choose_moment(process);
     wipe(process);
     for (int i = 0; i < run->client_count; i++) client_cut(&run->clients[i]); /* they say nothing, and would not notice */
     await_shipped(run, "after the last restore");
+    if (!goes_on(run) || !depot->restore_at[0]) return;
+    crash(process, 0);
+    for (int i = 0; i < run->client_count; i++) client_cut(&run->clients[i]);
+    await_shipped(run, "after a restart that repeats restore-at");
 }
 
 static void lose_all_members(struct run *run)

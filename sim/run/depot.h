@@ -1,5 +1,6 @@
 /* depot: the object store that nodes archive to (--archive), and what happens around it: disks that are lost, outages,
- * a *rival* who restores the archive on another machine and takes it, and the operator who sets things right.
+ * a *rival* who restores the archive on another machine and takes it, and the operator who sets things right,
+ * and may leave options for one start on the command line.
  *
  * The rival is the archive's actor without a node: it claims, restores, deletes, and changes no data. So all that the
  * bucket ever restores is a past of the one node, which sim/oracle/kept.h knows. The members of a cluster are each
@@ -18,6 +19,8 @@ bool depot_turn(struct run *run);
 
 /* For a start: adds the words of the command line, and returns how many; the variables. */
 int depot_words(struct process *process, char **words);
+/* After start_node(): has the imported file changed? If so, there must be no node. */
+bool depot_expects_refusal(const struct process *process);
 char *const *depot_environment(const struct run *run);
 void depot_look_at(struct process *process); /* after each turn of its archive */
 /* Its start has found the data up to this epoch; before kept.h hears of that. */
