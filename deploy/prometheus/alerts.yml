@@ -176,7 +176,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The node serves partitions without their data."
+          summary: "Partitions lack data that only unreachable members have."
           runbook: "docs/operate/runbook.md#weftkeysmissing"
       - alert: WeftMemberDead
         expr: "weft_peer_unheard_seconds > 300"

@@ -77,7 +77,7 @@ enum doctor_figure {
     FIGURE_DUPLICATE_ID,
     FIGURE_ORIGINS,
     FIGURE_UNSERVED, /* partitions without a reachable holder */
-    FIGURE_MISSING,  /* ... that are served without their data */
+    FIGURE_MISSING,  /* ... that lack data of unreachable members */
     FIGURE_DROPPED,  /* ... that were handed over */
     DOCTOR_FIGURES
 };

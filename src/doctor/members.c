@@ -90,7 +90,7 @@ void doctor_dead_member(const struct doctor_case *c, struct doctor_finding *f)
         "run CLUSTER FORGET with its ID on any member.";
     if (c->has_factor)
         f->advice =
-            "Other nodes take its partitions after cluster-grace-ms, and need memory for them. Start it "
+            "Other nodes copy its partitions after cluster-grace-ms, and need memory for them. Start it "
             "again, or, if it is gone for good, run CLUSTER FORGET with its ID on any member.";
 }
 
@@ -99,7 +99,8 @@ static enum doctor_severity grade_partitions(const struct doctor_case *c, size_t
                                              const struct sign *sign)
 {
     const int64_t *figures = c->seconds[second];
-    return figures[sign->figure] && figures[FIGURE_SERVES] ? DOCTOR_CRITICAL : DOCTOR_FINE;
+    const bool counts = figures[FIGURE_SERVES] || sign->figure == FIGURE_MISSING;
+    return figures[sign->figure] && counts ? DOCTOR_CRITICAL : DOCTOR_FINE;
 }
 
 /* Returns how many there are in the episode's last second; 0: there is no episode. */
@@ -115,12 +116,11 @@ void doctor_missing_keys(const struct doctor_case *c, struct doctor_finding *f)
 {
     const int64_t count = find_partitions(c, FIGURE_MISSING, 1, f);
     if (!count) return;
-    doctor_say(f, "Keys %s missing: the cluster %s %s partition%s of 256 without the data of absent holders.",
-               f->until_us ? "were" : "are", f->until_us ? "served" : "serves", COUNT(count),
-               doctor_plural(count));
+    doctor_say(f, "This node %s data of unreachable members in %s partition%s of 256.",
+               f->until_us ? "lacked" : "lacks", COUNT(count), doctor_plural(count));
     f->advice =
-        "A trouble line of INFO cluster names one of the holders. Start it with its data directory, and "
-        "its keys are merged with what was written meanwhile. CLUSTER FORGET gives its data up.";
+        "A trouble line of INFO cluster names one of them. Start it with its data directory. If that is "
+        "lost, CLUSTER FORGET gives its data up.";
 }
 
 void doctor_no_holder(const struct doctor_case *c, struct doctor_finding *f)
@@ -131,9 +131,8 @@ void doctor_no_holder(const struct doctor_case *c, struct doctor_finding *f)
     doctor_say(
         f, "This node %s no holder of %s partition%s of 256, so commands on those keys %s CLUSTERDOWN.",
         f->until_us ? "reached" : "reaches", COUNT(count), doctor_plural(count), f->until_us ? "got" : "get");
-    f->advice =
-        "CLUSTER PLACEMENT shows which members are unreachable. Start them, or check the network. After "
-        "cluster-grace-ms, other nodes serve their partitions empty.";
+    f->advice = "CLUSTER PLACEMENT shows which members are unreachable. Start them, or check the network. If "
+                "their data is lost, CLUSTER FORGET them, and other nodes serve the partitions empty.";
 }
 
 void doctor_silent_member(const struct doctor_case *c, struct doctor_finding *f)

@@ -19,10 +19,10 @@ static struct snapshot_verdict judge_backup(struct shard *shard, int64_t asked_u
     enum wholeness state = wholeness_since(cluster, asked_us, &why);
     if (MUTANT(backup_skips_home_keys) && atomic_load(&cluster->wholeness.partitions) == WHOLENESS_WHOLE)
         state = WHOLENESS_WHOLE;
-    if (state == WHOLENESS_GIVEN_UP) return refuse(why);
+    if (state == WHOLENESS_OUTDATED) return refuse(why);
     /* A key that is moving may be in neither place, on a node that is not the home. */
     const bool keys_move = home_patterns(&cluster->home, &patterns, NULL);
-    if (keys_move && (atomic_load(&cluster->spread.unserved) || wholeness_is_given_up(cluster)))
+    if (keys_move && (atomic_load(&cluster->spread.unserved) || wholeness_is_outdated(cluster)))
         return refuse("keys are moving because cluster-home-keys has changed, and that waits for a home or a "
                       "holder. Try again when it is complete");
     return (struct snapshot_verdict){keys_move || state == WHOLENESS_LACKING ? SNAPSHOT_DELAYED : source,

@@ -2,7 +2,7 @@
  *
  * They read this node's replica of the home keys. First it asks the home what that has committed, and waits
  * until it has applied so much. Without a home it lists what it has, so that ordinary keys stay listable. But
- * a former home leaves its home keys out while it cannot tell that they are all committed.
+ * that fails if it has no copy, or is a former home and cannot tell that its keys are all committed.
  *
  * Tests: test/blackbox/home/home_listing_test.py. */
 #include "cluster/forward/internal.h"
@@ -11,6 +11,7 @@ bool listing_hides_home(const struct forward_shard *own)
 {
     const struct home_shared *home = &own->cluster->home;
     if (LIKELY(!own->home_keys) || own->home == own->self || forward_can_ask(own, own->home)) return false;
+    if (atomic_load(&own->cluster->wholeness.has_no_home_keys)) return true;
     const uint64_t term = atomic_load(&home->applied_term);
     if (home_of_term(term) != own->self || atomic_load(&home->voters) == forward_bit(own->self)) return false;
     /* After a restart, it does not know what it had committed. */

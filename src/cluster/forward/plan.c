@@ -181,6 +181,8 @@ static void plan_span(const struct forward_shard *own, const struct forward_clie
     plan->partitions = client->proxy.flags & REQUEST_SPANS ? client->proxy.partitions : bitmap_all();
     if (searches_use_parts(call->command))
         plan->hole.kind = HOLE_PARTS;
+    else if (peers_redirects(client->session) && own->map->has_unserved)
+        plan->problem = PLAN_NO_HOLDER; /* such a client adds up the replies of all nodes */
     else if (peers_redirects(client->session))
         plan->partitions = own->map->served;
     if (strcmp(call->command->full_name, "dbsize") == 0) plan->hole.kind = HOLE_SUM;

@@ -123,11 +123,24 @@ static void note_watch(const struct forward_shard *own, struct forward_client *c
 
 /* ---- commands with keys ---- */
 
+/* Once the grace is over, a holder is not about to return, and waiting would only tie up the client. */
+static enum service_forward lack_partition(struct forward_shard *own, struct forward_client *client,
+                                           const struct forward_call *call)
+{
+    const char *cause =
+        "cannot reach any holder of the keys: start one, or CLUSTER FORGET those that are lost";
+    const int64_t since_us = atomic_load(&own->cluster->holderless_since_us);
+    if (own->map->absent && since_us &&
+        shard_monotonic_us(own->shard) > since_us + wait_kinds[SESSION_WAITS_HOLDER].limit_us)
+        return client->window ? await_window(client->session)
+                              : give_up(own, client->session, call, SESSION_WAITS_HOLDER, cause);
+    return lack_holder(own, client, call, cause);
+}
+
 static enum service_forward refuse_plan(struct forward_shard *own, struct forward_client *client,
                                         const struct forward_call *call, enum plan_problem problem)
 {
-    if (problem == PLAN_NO_HOLDER)
-        return lack_holder(own, client, call, "cannot reach any holder of the keys");
+    if (problem == PLAN_NO_HOLDER) return lack_partition(own, client, call);
     if (problem == PLAN_NO_HOME)
         return lack_holder(own, client, call,
                            "knows no home for the keys: that needs a majority of the voters");
@@ -310,9 +323,10 @@ static bool has_blocked(const struct forward_proxy *proxy)
 static enum service_forward check_listing(struct forward_shard *own, struct forward_client *client,
                                           const struct forward_call *call)
 {
-    /* The next home usually comes soon, and a SCAN should not miss keys meanwhile. */
-    if (shard_context(own->shard)->hides_home && !forward_is_stuck(own, client, SESSION_WAITS_HOME))
-        return forward_retry(own, client->session, SESSION_WAITS_HOME);
+    if (shard_context(own->shard)->hides_home)
+        return wait_until_limit(
+            own, client, call, SESSION_WAITS_HOME,
+            "cannot list the home keys without a home: that needs a majority of the voters");
     const enum listing_state state = listing_prepare(own, client);
     if (state == LISTING_WAITS) return forward_retry(own, client->session, SESSION_WAITS_CATCH_UP);
     if (state == LISTING_IS_BEHIND)
@@ -485,7 +499,8 @@ enum service_forward route_command(struct shard *shard, struct session *session,
     const uint64_t asked_nodes =
         UNLIKELY(command->container != NULL) ? other_clients_nodes(own, session, &call) : 0;
     if (!session->relay && !asked_nodes &&
-        (!own->is_partial || !uses_keys || (peers_redirects(session) && !searches_use_parts(command))) &&
+        (!own->is_partial || !uses_keys ||
+         (peers_redirects(session) && !searches_use_parts(command) && !own->map->has_unserved)) &&
         !uses_token(own, session, command) && !needs_far_write(own, session, &call) &&
         (!own->home_keys || home_routes_is_local(own, home_routes_use(own, session, &call))))
         return SERVICE_RUNS_HERE;

@@ -16,7 +16,8 @@ static void measure_room(struct cluster_thread *t, int64_t limit_bytes)
     struct spares *own = &spread->spares;
     const int64_t used_bytes = t->host.used_bytes(t->host.context);
     const unsigned served = bitmap_count(&spread->serves);
-    const struct bitmap256 gaining = bitmap_without(spread->takes, spread->serves);
+    const struct bitmap256 gaining =
+        bitmap_without(spread->takes, bitmap_or(spread->serves, t->wholeness.stranded));
     int64_t bytes = 0;
     for (int p = bitmap_next(&spread->serves, 0); p >= 0; p = bitmap_next(&spread->serves, (unsigned)p + 1))
         bytes += (int64_t)t->host.partition_bytes(t->host.context, (unsigned)p);

@@ -30,7 +30,7 @@ static void find_absent(struct cluster_thread *t, const struct spread_view *view
             cluster_notify(
                 t, node, CONFIG_LOG_WARNING,
                 "Node %u has been unreachable for longer than cluster-grace-ms, so other nodes take "
-                "its partitions",
+                "its partitions from their remaining holders",
                 node);
     }
     t->spread.absent = absent;
@@ -93,9 +93,10 @@ static uint64_t read_reports(const struct cluster_thread *t, const struct spread
     for (uint64_t nodes = view->members & ~node_id_bit(t->shared->node); nodes; nodes &= nodes - 1) {
         const uint64_t bit = nodes & -nodes;
         const struct replog *log = view->logs[__builtin_ctzll(nodes)];
-        const enum holding state = log                     ? log->report->parts[p].holding
-                                   : view->witnesses & bit ? HOLDING_NONE
-                                                           : HOLDING_GAINS;
+        enum holding state = log                     ? log->report->parts[p].holding
+                             : view->witnesses & bit ? HOLDING_NONE
+                                                     : HOLDING_GAINS;
+        if (log && state == HOLDING_SERVES && bitmap_has(&log->wholeness.lacking, p)) state = HOLDING_GAINS;
         if (state == HOLDING_NONE && log && replog_is_heard(t, log)) outsiders |= bit;
         if (state != HOLDING_NONE) facts->having |= bit & ~t->spread.absent;
         if (state == HOLDING_SERVES) facts->serving |= bit & view->linked & view->started;
@@ -236,7 +237,8 @@ static bool step_partition(struct cluster_thread *t, const struct spread_view *v
         own->caught_up_round = 0;
     if (must_not_write || (has_caught_up && facts.is_patient && reuse_is_near(t))) next = HOLDING_GAINS;
     if (next != own->state && !barrier_holds_placement(t)) enter(t, p, next);
-    counts->awaited += own->state != HOLDING_SERVES && facts.is_assigned;
+    counts->awaited +=
+        own->state != HOLDING_SERVES && facts.is_assigned && !bitmap_has(&t->wholeness.overdue, p);
 
     const uint64_t having = (facts.having & view->heard) | (own->state != HOLDING_NONE ? self : 0);
     place->serving = facts.serving | (own->state == HOLDING_SERVES ? self : 0);

@@ -144,6 +144,7 @@ static unsigned finish_draft(struct cluster_thread *t)
         unserved += !draft->partitions[p].serving;
     }
     gather_ranges(t, &contenders, neighbours);
+    draft->has_unserved = unserved != 0;
     draft->diverts = !bitmap_covers(draft->local, draft->served);
     return unserved;
 }
@@ -169,7 +170,7 @@ static void say_changes(struct cluster_thread *t, const struct spread_counts *co
     else if (t->now_us > spread->unserved_since_us + UNSERVED_AFTER_US)
         cluster_complain(t,
                          "Some partitions have no holder that this node can reach, so commands on their keys "
-                         "fail. Start the missing nodes, or check the network");
+                         "fail. Start the missing nodes, or CLUSTER FORGET those that are lost");
 }
 
 void spread_map_publish(struct cluster_thread *t, const struct spread_counts *counts)

@@ -354,13 +354,16 @@ static const char *refuse(const struct shard *shard, const struct session *sessi
 {
     if (!service_needs_data(session, command)) return NULL;
     if (command->handler == cmd_cluster_meet || command->handler == cmd_cluster_create ||
-        command->handler == cmd_cluster_merge)
+        command->handler == cmd_cluster_merge || command->handler == cmd_cluster_forget)
         return NULL; /* they may end its wait */
     const struct identity_shared *identity = &peers_state(shard)->cluster->identity;
     if (identity->name[0] && atomic_load(&identity->stage) != FOUNDING_MEMBER)
         return "LOADING This node is no member of its cluster yet. See cluster_waits_for in INFO cluster";
     if (peers_state(shard)->has_served && !peers_state(shard)->serves)
         return "LOADING This node is catching up with its cluster in causal order";
+    if (atomic_load(&peers_state(shard)->cluster->wholeness.is_stranded))
+        return "LOADING This node lacks data of unreachable members. Start one, or CLUSTER FORGET those that "
+               "are lost";
     return "LOADING This node is joining its cluster, and has not got all data yet";
 }
 

@@ -81,7 +81,7 @@ static void redirect(struct shard *shard, struct session *session, const struct 
     if (survey->has_several_slots) {
         error = "CROSSSLOT Keys in request don't hash to the same slot";
     } else if (!primary) {
-        error = "CLUSTERDOWN Hash slot not served";
+        error = "CLUSTERDOWN Hash slot not served: start a holder, or CLUSTER FORGET those that are lost";
     } else {
         topology_endpoint(session, primary, &endpoint);
         snprintf(text, sizeof text, "MOVED %d %s:%u", survey->slot,

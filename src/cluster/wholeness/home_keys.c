@@ -94,10 +94,10 @@ void wholeness_step_home_keys(struct cluster_thread *t)
     const bool is_homeless = is_silent_since(t, own->contact_us);
     const bool is_needed = is_used && has_patterns(t);
     const enum wholeness state = !is_needed         ? WHOLENESS_WHOLE
-                                 : is_homeless      ? WHOLENESS_GIVEN_UP
+                                 : is_homeless      ? WHOLENESS_OUTDATED
                                  : own->is_complete ? WHOLENESS_WHOLE
                                                     : WHOLENESS_LACKING;
-    if (state == WHOLENESS_GIVEN_UP && atomic_load(&shared->home_keys) != state && !t->stop_us)
+    if (state == WHOLENESS_OUTDATED && atomic_load(&shared->home_keys) != state && !t->stop_us)
         cluster_notify(
             t, 0, CONFIG_LOG_WARNING,
             "This node has reached no home for %.0f seconds. It reports ready without the home keys, "

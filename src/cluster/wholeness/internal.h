@@ -15,8 +15,8 @@ struct vector_report;
 
 /* What a node says of the partitions that it has. */
 struct wholeness_notice {
-    struct bitmap256 whole, given_up;
-    uint64_t creditors; /* of those that are given up */
+    struct bitmap256 whole, outdated;
+    uint64_t creditors; /* the silent ones of those that are outdated */
 };
 
 /* What this node knows of one origin. */
@@ -24,13 +24,14 @@ struct wholeness_peer {
     struct wholeness_notice notice; /* its newest */
     uint64_t round;                 /* the first report whose vectors are as new as that */
     struct bitmap256 whole;         /* as of the newest report that this node has */
+    struct bitmap256 lacking;       /* release 0.5.0 serves these, perhaps without a copy */
 };
 
 /* What the data cannot tell after a restart (stored.c). */
 struct wholeness_record {
-    struct bitmap256 empty;    /* this node has a copy of these, though nothing was ever written to them */
-    struct bitmap256 given_up; /* they are served, and have creditors */
-    uint64_t creditors;        /* with bit 0 if it has met nobody since it started empty */
+    struct bitmap256 copies;     /* those that the data does not show: they are empty or outdated */
+    struct bitmap256 incomplete; /* it has no copy of these, or an outdated one */
+    uint64_t creditors;          /* with bit 0 if it has met nobody since it started empty */
 };
 
 /* See late_join.c. */
@@ -52,7 +53,8 @@ struct wholeness_state {
     uint64_t creditors[PARTITION_COUNT];
     struct wholeness_notice notice;
     uint64_t notice_round;
-    struct bitmap256 missing;     /* given up, and served without their data ever since */
+    struct bitmap256 stranded;    /* wholeness.h */
+    struct bitmap256 overdue;     /* those of them whose creditors have all been silent for the grace */
     bool has_foreign_data;        /* imported or restored, so it is all that the node should have */
     uint64_t awaited;             /* the creditors for which some partition waits */
     uint64_t awaited_if_unlinked; /* ... would wait from the moment at which their links close */

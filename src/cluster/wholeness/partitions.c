@@ -1,6 +1,6 @@
 /* Applies rule.h to each partition, and tells peers the result. See wholeness.h.
  *
- *     LINK_WHOLENESS   round | whole partitions, 32 bytes | given up ones, 32 bytes | their creditors u64
+ *     LINK_WHOLENESS   round | whole partitions, 32 bytes | outdated ones, 32 bytes | their creditors u64
  */
 #include "cluster/internal.h"
 
@@ -60,6 +60,7 @@ void wholeness_begin_step(struct cluster_thread *t, const struct spread_view *vi
         if (t->heard_us[node] && t->heard_us[node] < since_us) members->long_unheard |= bit & ~view->heard;
     }
     t->wholeness.awaited = t->wholeness.awaited_if_unlinked = 0;
+    t->wholeness.stranded = t->wholeness.overdue = (struct bitmap256){0};
     late_join_begin_step(t);
 }
 
@@ -68,7 +69,6 @@ static struct wholeness_facts find_facts(const struct cluster_thread *t, const s
 {
     const struct wholeness_state *own = &t->wholeness;
     struct wholeness_facts facts = {.has_copy = bitmap_has(&own->copies, p)};
-    if (bitmap_has(&own->loaded.given_up, p)) facts.given_up = own->loaded.creditors;
     for (uint64_t nodes = own->members.reported; nodes; nodes &= nodes - 1) {
         const uint64_t bit = nodes & -nodes;
         const struct replog *log = view->logs[__builtin_ctzll(nodes)];
@@ -79,8 +79,7 @@ static struct wholeness_facts find_facts(const struct cluster_thread *t, const s
         if (bitmap_has(&log->spread.verified, p)) facts.verified |= bit;
         if (part->holding != HOLDING_SERVES) continue;
         if (bitmap_has(&log->wholeness.whole, p)) facts.whole |= bit & view->started;
-        if (bit & view->linked && bitmap_has(&log->wholeness.notice.given_up, p))
-            facts.given_up |= log->wholeness.notice.creditors;
+        if (bitmap_has(&log->wholeness.notice.outdated, p)) facts.outdated |= bit & view->started;
     }
     return facts;
 }
@@ -91,12 +90,17 @@ bool wholeness_judge(struct cluster_thread *t, const struct spread_view *view, u
     if (bitmap_has(&own->notice.whole, p) || !bitmap_has(&t->spread.takes, p)) return false;
     const struct wholeness_facts facts = find_facts(t, view, p);
     own->creditors[p] = wholeness_creditors(own->creditors[p], &own->members, &facts);
+    /* No holder in reach has more. The creditors stay, so this copy is outdated too. */
+    if (facts.verified & facts.outdated) bitmap_add(&own->copies, p);
     if (is_served(t, p) && !late_join_judge(t, p, &facts)) return false;
     if (MUTANT(serves_before_copy)) return false;
     const uint64_t awaited = wholeness_awaited(own->creditors[p], &own->members, &facts);
     own->awaited |= awaited;
     own->awaited_if_unlinked |= own->creditors[p] & own->members.linked;
-    return awaited != 0;
+    if (!awaited || bitmap_has(&own->copies, p)) return awaited != 0;
+    if (awaited == silent_creditors(own, p)) bitmap_add(&own->stranded, p);
+    if (!(awaited & ~own->members.absent)) bitmap_add(&own->overdue, p);
+    return true;
 }
 
 void wholeness_note_holding(struct cluster_thread *t, unsigned p, enum holding state)
@@ -105,7 +109,6 @@ void wholeness_note_holding(struct cluster_thread *t, unsigned p, enum holding s
     if (state != HOLDING_SERVES) bitmap_drop(&own->notice.whole, p);
     if (state != HOLDING_NONE && state != HOLDING_DROPS) return;
     bitmap_drop(&own->copies, p);
-    bitmap_drop(&own->loaded.given_up, p);
     own->creditors[p] = 0;
 }
 
@@ -120,7 +123,9 @@ static bool update_notice(struct cluster_thread *t)
         DCHECK(!bitmap_has(&next.whole, p) || (is_served(t, p) && !own->creditors[p]));
         if (!is_served(t, p) || bitmap_has(&next.whole, p)) continue;
         if (!own->creditors[p] && !is_alone) bitmap_add(&next.whole, p);
-        if (silent_creditors(own, p)) bitmap_add(&next.given_up, p);
+        /* It stays outdated after a creditor has returned, until the data has arrived. */
+        if (silent_creditors(own, p) || (own->creditors[p] && bitmap_has(&own->notice.outdated, p)))
+            bitmap_add(&next.outdated, p);
         next.creditors |= silent_creditors(own, p);
         is_lacking |= own->creditors[p] != 0;
     }
@@ -130,40 +135,28 @@ static bool update_notice(struct cluster_thread *t)
     }
     own->notice = next;
     own->copies = bitmap_or(own->copies, next.whole);
-    own->loaded.given_up = bitmap_without(own->loaded.given_up, next.whole);
     atomic_store(&t->shared->wholeness.has_met_nobody, is_alone && t->spread.has_started);
     return is_lacking;
 }
 
-/* This node's own, and those that the peers to which it forwards have given up. */
-static struct wholeness_notice find_given_up(const struct cluster_thread *t, const struct spread_view *view)
+/* This node's own, and those of the peers to which it forwards. */
+static struct wholeness_notice find_outdated(const struct cluster_thread *t, const struct spread_view *view)
 {
     const struct wholeness_notice *own = &t->wholeness.notice;
     struct wholeness_notice all = {.whole = own->whole};
     for (uint64_t nodes = view->linked & t->wholeness.members.reported; nodes; nodes &= nodes - 1) {
         const struct wholeness_notice *theirs = &view->logs[__builtin_ctzll(nodes)]->wholeness.notice;
         all.whole = bitmap_or(all.whole, theirs->whole);
-        all.given_up = bitmap_or(all.given_up, theirs->given_up);
+        all.outdated = bitmap_or(all.outdated, theirs->outdated);
         all.creditors |= theirs->creditors;
     }
-    all.given_up = bitmap_without(all.given_up, all.whole);
-    /* A peer that has just come back from a split has given up on members that are in reach. */
+    all.outdated = bitmap_without(all.outdated, all.whole);
+    /* A peer that has just come back from a split may still count members in reach as silent. */
     all.creditors &= t->wholeness.members.members & ~view->heard;
-    if (!all.creditors || bitmap_is_empty(&all.given_up)) all = (struct wholeness_notice){0};
-    all.given_up = bitmap_or(all.given_up, own->given_up);
+    if (!all.creditors || bitmap_is_empty(&all.outdated)) all = (struct wholeness_notice){0};
+    all.outdated = bitmap_or(all.outdated, own->outdated);
     all.creditors |= own->creditors;
     return all;
-}
-
-/* A partition that was given up stays missing after its holder has returned, until the data has arrived. */
-static unsigned count_missing(struct cluster_thread *t, struct bitmap256 given_up)
-{
-    struct wholeness_state *own = &t->wholeness;
-    own->missing = bitmap_or(own->missing, own->notice.given_up);
-    for (int p = bitmap_next(&own->missing, 0); p >= 0; p = bitmap_next(&own->missing, (unsigned)p + 1))
-        if (!is_served(t, (unsigned)p) || !own->creditors[p]) bitmap_drop(&own->missing, (unsigned)p);
-    given_up = bitmap_or(given_up, own->missing);
-    return bitmap_count(&given_up);
 }
 
 void wholeness_end_step(struct cluster_thread *t, const struct spread_view *view, bool has_share)
@@ -171,25 +164,26 @@ void wholeness_end_step(struct cluster_thread *t, const struct spread_view *view
     struct wholeness_shared *shared = &t->shared->wholeness;
     const bool is_lacking = update_notice(t) || !t->spread.has_started;
     late_join_end_step(t, view);
-    const struct wholeness_notice all = find_given_up(t, view);
-    const uint64_t overdue = t->wholeness.awaited & t->wholeness.members.long_unheard;
-    if (overdue)
+    const struct wholeness_notice all = find_outdated(t, view);
+    const struct bitmap256 missing = bitmap_or(all.outdated, t->wholeness.stranded);
+    const bool is_stranded = !bitmap_is_empty(&t->wholeness.stranded);
+    if (is_stranded)
         cluster_complain(
             t,
-            "This node lacks data of node %u, which is unreachable. It waits for that node until "
-            "cluster-grace-ms is over. Start it, or check the network",
-            (unsigned)__builtin_ctzll(overdue));
+            "This node lacks data of node %u, which is unreachable, so it cannot serve some keys. "
+            "Start that node, or check the network. If its data is lost, run CLUSTER FORGET",
+            (unsigned)__builtin_ctzll(t->wholeness.creditors[bitmap_next(&t->wholeness.stranded, 0)]));
     if (all.creditors && t->spread.has_started)
-        cluster_complain(
-            t,
-            "KEYS ARE MISSING: all holders of some partitions are away, such as node %u, and these "
-            "are served without their data. Start one of the holders with its data directory",
-            (unsigned)__builtin_ctzll(all.creditors));
+        cluster_complain(t,
+                         "KEYS ARE MISSING: some partitions are served without the latest writes of node %u, "
+                         "which is unreachable. Start it with its data directory",
+                         (unsigned)__builtin_ctzll(all.creditors));
     for (size_t i = 0; i < ARRAY_LEN(shared->whole.words); i++)
         atomic_store(&shared->whole.words[i], t->wholeness.notice.whole.words[i]);
     atomic_store(&shared->awaits_creditor, (t->wholeness.awaited & t->wholeness.members.reported) != 0);
-    atomic_store(&shared->missing, count_missing(t, all.given_up));
-    atomic_store(&shared->partitions, all.creditors ? WHOLENESS_GIVEN_UP
+    atomic_store(&shared->is_stranded, is_stranded);
+    atomic_store(&shared->missing, bitmap_count(&missing));
+    atomic_store(&shared->partitions, all.creditors ? WHOLENESS_OUTDATED
                                       : is_lacking  ? WHOLENESS_LACKING
                                                     : WHOLENESS_WHOLE);
     if (has_share && t->spread.has_started) atomic_store(&shared->has_had_share, true);
@@ -216,7 +210,7 @@ static void fill(struct cluster_link *link)
     const size_t begun = link_message_begin(&link->out, LINK_WHOLENESS);
     write_varint(&link->out, own->notice_round);
     buffer_append(&link->out, &own->notice.whole, sizeof own->notice.whole);
-    buffer_append(&link->out, &own->notice.given_up, sizeof own->notice.given_up);
+    buffer_append(&link->out, &own->notice.outdated, sizeof own->notice.outdated);
     write_word(&link->out, own->notice.creditors);
     link_message_end(&link->out, begun);
 }
@@ -226,12 +220,16 @@ static void take(struct cluster_link *link, struct reader *reader)
     struct wholeness_peer *peer = &link->log->wholeness;
     const uint64_t round = read_varint(reader);
     const struct slice whole = read_bytes(reader, sizeof peer->notice.whole);
-    const struct slice given_up = read_bytes(reader, sizeof peer->notice.given_up);
+    const struct slice outdated = read_bytes(reader, sizeof peer->notice.outdated);
     const uint64_t creditors = read_word(reader);
     if (reader->failed) return;
     memcpy(&peer->notice.whole, whole.ptr, whole.len);
-    memcpy(&peer->notice.given_up, given_up.ptr, given_up.len);
+    memcpy(&peer->notice.outdated, outdated.ptr, outdated.len);
     peer->notice.creditors = creditors;
+    if (link->protocol < PROTOCOL_0_6) { /* it gives up on partitions, and serves them empty */
+        peer->lacking = peer->notice.outdated;
+        peer->notice = (struct wholeness_notice){.whole = peer->notice.whole};
+    }
     peer->round = round;
     peer->whole = bitmap_and(peer->whole, peer->notice.whole);
     link->thread->spread.is_due = true;

@@ -1,18 +1,14 @@
 /* Whose data a partition lacks, and whether this node still waits for them. See wholeness.h.
  *
  * Until a partition is whole, it has a set of *creditors*: the members that are known or presumed to have
- * data which this node has not. Only evidence takes a member off that set. Silence ends the wait, but not the
- * debt.
+ * data which this node has not. Only evidence takes a member off that set, or CLUSTER FORGET.
  *
- * A node with a *copy* has been a whole holder before, and lacks at most recent writes. A node without one
- * lacks everything, so it presumes more and waits longer:
+ * A node with a *copy* has been a holder before, and lacks at most recent writes. A node without one lacks
+ * everything, so it presumes more, and no timer ends its wait:
  *
- *                      creditors                             it waits for each until
- *     with a copy      those that report data                its link has been down for the start wait
- *     without one      all but those that report no copy     it has been unheard for the grace
- *
- * With full copies a node answers -LOADING while it waits. So it gives a member that it has not heard since
- * its start only the start wait.
+ *                   creditors                                    it waits for each
+ *     with a copy   those that report data                       until its link is down for the start wait
+ *     without one   all but those in reach that report no copy   for good
  *
  * Sets of nodes are words with a bit for each node ID, and never include this node. Pure. */
 #ifndef WEFT_CLUSTER_WHOLENESS_RULE_H
@@ -39,7 +35,7 @@ struct wholeness_facts {
     uint64_t with_data; /* ... and their vectors are not empty */
     uint64_t whole;     /* they serve it, and it is whole there */
     uint64_t verified;  /* this node has had all that one of their reports named */
-    uint64_t given_up;  /* it is served without these already: by a peer, or by this node's last start */
+    uint64_t outdated;  /* they serve a copy that has silent creditors */
 };
 
 /* The next value of `creditors`. */

@@ -1,9 +1,10 @@
 /* What a restart has to know of wholeness.h, in the file "partitions" beside the member table.
  *
- * A partition with data is a copy (rule.h), unless it was given up and has only the writes since. One without
- * data may be a copy too. Any other was never copied, or was lost with a crash or a disk.
+ * A partition with data is a copy (rule.h), unless it is *incomplete*: it was still being copied, or release
+ * 0.5.0 has served it without its data. One that is among the listed copies is a copy in any case, and
+ * outdated if it is also incomplete. Any other was never copied, or was lost with a crash or a disk.
  *
- *     format u8 | empty copies, 32 bytes | given up partitions, 32 bytes | their creditors u64 | CRC32C u32
+ *     format u8 | copies, 32 bytes | incomplete partitions, 32 bytes | creditors u64 | CRC32C u32
  *
  * The file is written before the member table. So a table without it is from an earlier release. */
 #include <errno.h>
@@ -55,31 +56,34 @@ void wholeness_load(struct cluster_thread *t, bool has_member_table)
         cluster_say(t, CONFIG_LOG_WARNING,
                     "Cannot read %.300s: %s. Empty partitions count as lost until a peer has confirmed them",
                     path, strerror(-error));
-    if (error == -ENOENT && has_member_table) own->loaded.empty = bitmap_all();
-    if (!(own->loaded.creditors & MET_NOBODY)) own->copies = bitmap_or(filled, own->loaded.empty);
+    if (error == -ENOENT && has_member_table) own->loaded.copies = bitmap_all();
+    if (!(own->loaded.creditors & MET_NOBODY))
+        own->copies = bitmap_or(bitmap_without(filled, own->loaded.incomplete), own->loaded.copies);
     own->has_foreign_data = !has_member_table && (!bitmap_is_empty(&filled) ||
                                                   atomic_load(&t->shared->adoption->data) != ADOPTION_EMPTY);
+    own->record = own->loaded;
     for (unsigned p = 0; p < PARTITION_COUNT; p++)
-        own->creditors[p] = bitmap_has(&own->loaded.given_up, p) ? own->loaded.creditors : 0;
+        own->creditors[p] = bitmap_has(&own->loaded.incomplete, p) ? own->loaded.creditors : 0;
 }
 
 void wholeness_update_record(struct cluster_thread *t)
 {
     struct wholeness_state *own = &t->wholeness;
-    struct wholeness_record next = {.empty =
-                                        bitmap_without(own->copies, wholeness_find_filled(t->own->report))};
-    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
-        /* Until a partition is served again, what the last start has given up still holds. */
-        const bool was_served = (t->spread.has_started && bitmap_has(&t->spread.serves, p)) ||
-                                bitmap_has(&own->loaded.given_up, p);
-        if (!was_served || !own->creditors[p]) continue;
-        bitmap_add(&next.given_up, p);
+    struct wholeness_record next = {.copies =
+                                        bitmap_without(own->copies, wholeness_find_filled(t->own->report)),
+                                    .incomplete = bitmap_without(bitmap_all(), own->copies)};
+    const struct bitmap256 outdated =
+        bitmap_and(own->copies, bitmap_or(own->notice.outdated, own->record.incomplete));
+    for (int p = bitmap_next(&outdated, 0); p >= 0; p = bitmap_next(&outdated, (unsigned)p + 1)) {
+        if (!own->creditors[p]) continue;
+        bitmap_add(&next.copies, (unsigned)p);
+        bitmap_add(&next.incomplete, (unsigned)p);
         next.creditors |= own->creditors[p];
     }
     const bool was_alone = own->loaded.creditors & MET_NOBODY && !t->spread.has_started;
     if (was_alone || atomic_load(&t->shared->wholeness.has_met_nobody)) next.creditors |= MET_NOBODY;
     struct wholeness_record unfilled = own->record;
-    unfilled.empty = bitmap_without(unfilled.empty, bitmap_without(own->copies, next.empty));
+    unfilled.copies = bitmap_without(unfilled.copies, bitmap_without(own->copies, next.copies));
     if (!memcmp(&next, &own->record, sizeof next)) return;
     if (!memcmp(&next, &unfilled, sizeof next) && t->now_us < own->recorded_us + FILLED_US) return;
     own->record = next;

@@ -3,13 +3,16 @@
  *
  *     LACKING ──── it has caught up with a whole holder, or with the home ────▶ WHOLE
  *        │                                                                        ▲
- *        └── the members that have the data stay silent ──▶ GIVEN_UP ─────────────┘
- *            for the whole wait, from the last contact               one returns, or all are forgotten
+ *        └── it has a copy, and those with newer data ──▶ OUTDATED ───────────────┘
+ *            stay silent for the start wait                  one returns, or all are forgotten
  *
  *                 ready   reads                 backups   the archive
  *     WHOLE       yes     served                go on     goes on
  *     LACKING     no      forwarded, or fail    wait      shows a lag for the home keys
- *     GIVEN_UP    yes     served                fail      prefers another writer
+ *     OUTDATED    yes     served                fail      prefers another writer
+ *
+ * A partition without a copy stays LACKING until a holder returns or all are forgotten. It is *stranded*
+ * while they are all silent. After the grace, that no longer keeps a node of a partial cluster unready.
  *
  * Readiness concerns the start: a node that has been ready stays so while partitions move to it, and through
  * a failover. The exception is a node that began to serve alone.
@@ -28,7 +31,7 @@
 
 #include "cluster/shared_bitmap.h"
 
-enum wholeness { WHOLENESS_LACKING, WHOLENESS_WHOLE, WHOLENESS_GIVEN_UP };
+enum wholeness { WHOLENESS_LACKING, WHOLENESS_WHOLE, WHOLENESS_OUTDATED };
 
 /* Only the cluster thread writes it. */
 struct wholeness_shared {
@@ -40,7 +43,8 @@ struct wholeness_shared {
     _Atomic int64_t home_keys_us;
     _Atomic bool has_no_home_keys; /* not even old ones, though it knows of a home log */
     _Atomic bool awaits_creditor;  /* that has reported data (rule.h) */
-    _Atomic unsigned missing;      /* partitions that are given up, here or by all their holders in reach */
+    _Atomic bool is_stranded;      /* some partition is */
+    _Atomic unsigned missing;      /* partitions that are stranded, or outdated on all holders in reach */
     _Atomic bool has_met_nobody;   /* it has started empty, and has reached none of its seeds */
     _Atomic bool joins_late;       /* it has served alone, and now refuses clients while it copies */
     _Atomic bool has_had_share, has_had_home_keys; /* since its start, they have ceased to be LACKING */
@@ -52,10 +56,10 @@ struct cluster;
 const char *wholeness_why_unready(const struct cluster *cluster);
 /* It is not ready, and knows who has what it lacks. */
 bool wholeness_expects_data(const struct cluster *cluster);
-/* For a backup that was asked for at `since_us`, by the monotonic clock. With WHOLENESS_GIVEN_UP, `why` gets
+/* For a backup that was asked for at `since_us`, by the monotonic clock. With WHOLENESS_OUTDATED, `why` gets
  * the cause and the remedy. */
 enum wholeness wholeness_since(const struct cluster *cluster, int64_t since_us, const char **why);
 bool wholeness_is_first_copy(const struct cluster *cluster); /* it is still getting data that it never had */
-bool wholeness_is_given_up(const struct cluster *cluster);   /* anything */
+bool wholeness_is_outdated(const struct cluster *cluster);   /* anything */
 
 #endif

@@ -132,21 +132,6 @@ def a_node_that_served_alone_refuses_commands_while_it_copies(t):
 
 
 @suite.test
-def a_node_that_served_alone_waits_for_its_source_until_the_grace_ends(t):
-    with slow_to_copy(t) as cluster:
-        late = join_late(cluster, True)
-        wait_for(lambda: show(late.conn().call('GET', 'own'))[:8], '-LOADING')
-        cluster.network.isolate(2)
-        cluster.network.close_cut_links()
-        wait_said(late, b'This node lacks data of node 1')
-        check_refusals(late, 'LOADING', '{k0}')
-        cluster.call(2, 'CONFIG', 'SET', 'cluster-grace-ms', 100)
-        cluster.settle(up_to='ready')
-        wait_said(late, b'KEYS ARE MISSING')
-        talk(late.conn(), 'INCR own => 2')
-
-
-@suite.test
 def of_two_nodes_that_served_alone_only_the_one_that_lacks_data_waits(t):
     with slow_to_copy(t, *QUICK, has_seeds=True) as cluster:
         cluster.network.isolate(2)

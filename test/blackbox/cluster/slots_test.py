@@ -168,7 +168,8 @@ def other_nodes_redirect(t):
             equal(resp.plain(listener.read()), [b'smessage', there.encode(), b'%d' % node])
 
         cluster.lose(2)
-        wait_until(lambda: c.call('GET', there) == ('-', b'CLUSTERDOWN Hash slot not served'), 10, 'the slot is down')
+        wait_until(lambda: c.call('GET', there)[1].startswith(b'CLUSTERDOWN Hash slot not served: '), 10,
+                   'the slot is down')
         equal(primaries(cluster, 1), owners)
         info = fields(c('CLUSTER', 'INFO'))
         equal([info['cluster_' + x] for x in ('state', 'slots_fail', 'known_nodes', 'size')],

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""A node serves, reports ready, gives a backup and archives only with its data, or says that it has given up on it
+"""A node serves, reports ready, gives a backup and archives only with its data, or says that its copy is outdated
 (src/cluster/wholeness/wholeness.h)."""
 import os
 import random
@@ -10,11 +10,11 @@ import time
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from archives import Bucket, writer_of  # noqa: E402
 from cluster import QUICK, Cluster, end, number, start_member  # noqa: E402
-from harness import Suite, equal, true, wait_until  # noqa: E402
+from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 from homes import homed, insist, others, wait_home, wait_said  # noqa: E402
 from placement import DURABLE, key_on, local_keys, placed, set_factor  # noqa: E402
 from queries import fails  # noqa: E402
-from resp import ConnectionClosed  # noqa: E402
+from resp import ConnectionClosed, plain  # noqa: E402
 import server as servers  # noqa: E402
 import web  # noqa: E402
 
@@ -96,7 +96,7 @@ def a_node_that_loses_its_links_while_it_copies_is_not_ready(t):
             cluster.network.heal()
             wait_until(lambda: is_ready(s), 60, 'it is ready')
             equal(local_keys(cluster, 1), share)
-            true(MISSING not in s.log(), 'it has not given up')
+            true(MISSING not in s.log(), 'it has served nothing outdated')
         t.stop_all()
 
 
@@ -120,10 +120,96 @@ def an_outdated_copy_waits_from_its_last_contact(t):
         cluster.settle(up_to='ready')
         true(time.monotonic() - cut_at > 2.5, 'it has waited again')
         wait_said(s, MISSING)
+        s.restart()
+        cluster.settle(up_to='ready')
+        true('members with later writes' in back_up(s), 'a restart does not make it whole')
 
 
 @suite.test
-def a_new_disk_waits_for_the_other_holder_and_all_nodes_report_giving_up(t):
+def a_new_node_copies_an_outdated_copy(t):
+    with Cluster(t, 3, ['--durable', *QUICK, '--cluster-backlog-size', '1mb'], first=2) as cluster:
+        s = cluster.nodes[1]
+        cluster.call(1, 'MSET', *(word for i in range(5000) for word in (i, 1)))
+        cluster.wait_stable()
+        end(s, in_order=True)
+        fill(cluster, 2)
+        cluster.overflow_backlog(2)
+        slow_down(cluster, 1)
+        s.awaits_data = False
+        s.start()
+        wait_until(lambda: number(cluster, 1, 'repaired_keys'), 60, 'the repair has begun')
+        cluster.lose(2)
+        cluster.network.rates = {}
+        cluster.network.isolate(2)
+        cluster.network.close_cut_links()
+        wait_said(s, MISSING)
+        new = cluster.add(3, settles=False)
+        equal(new.conn()('EXISTS', *range(5000)), 5000)
+        wait_said(new, MISSING)
+
+
+@suite.test
+def no_command_takes_the_partitions_of_absent_holders_for_empty(t):
+    with Cluster(t, 3, [*DURABLE, '--cluster-replication-factor', 1, '--cluster-grace-ms', 100], http=True,
+                 each=lambda node: ['--cluster-enabled', 'yes'] * (node == 2)) as cluster:
+        cluster.settle(copies=1)
+        s, key = cluster.nodes[1], key_on(cluster, 3)
+        kept = key_on(cluster, 1)
+        s.conn().pipeline([('FT.CREATE', 'index', 'SCHEMA', 'n', 'NUMERIC'), ('SET', key, 'old'), ('SET', kept, 1)])
+        cluster.wait_stable()
+        end(cluster.nodes[3], in_order=True)
+        wait_until(lambda: number(cluster, 1, 'partitions_missing'), 60, 'the grace is over')
+        s.restart()
+        wait_until(lambda: is_ready(s), 60, 'it is ready for its other partitions')
+        everywhere = ('DBSIZE',), ('KEYS', '*'), ('RANDOMKEY',), ('FLUSHALL',), ('FT.SEARCH', 'index', '*')
+        named = (('GET', key), ('SET', key, 'new', 'NX'), ('DEL', key), ('BLPOP', key, 0), ('WATCH', key),
+                 ('EVAL', 'return redis.call("GET", KEYS[1])', 1, key))
+        for node, more in (1, [('MGET', kept, key)]), (2, [('SCAN', 0)]):
+            with cluster.nodes[node].conn() as c:
+                for words in *everywhere, *named, *more:
+                    fails(c.call(*words), 'CLUSTERDOWN', 'CLUSTER FORGET')
+        with s.conn() as c:
+            cursor = 0
+            while (reply := c.call('SCAN', cursor, 'COUNT', 1000))[0] != '-':
+                cursor = int(plain(reply)[0])
+                true(cursor, 'a scan does not end without these keys')
+            equal(c('GET', kept), b'1')
+        cluster.nodes[3].start()
+        equal(insist(s, 'GET', key), b'old')
+
+        cluster.settle(copies=1)
+        cluster.lose(3)
+        cluster.call(1, 'CLUSTER', 'FORGET', 3)
+        cluster.settle(copies=1)
+        equal((cluster.call(1, 'MGET', key, kept), number(cluster, 1, 'partitions_missing')), ([None, b'1'], 0))
+
+
+@suite.test
+def a_node_that_has_not_finished_its_first_copy_serves_only_once_its_source_is_forgotten(t):
+    for args in ['--topology', 'active-active'], ['--save', '']:
+        with Cluster(t, 2, [*QUICK, '--cluster-grace-ms', 100, *args], http=True) as cluster:
+            fill(cluster, 2)
+            cluster.wait_stable()
+            s = cluster.nodes[1]
+            slow_down(cluster, 1)
+            start_empty(s, 500)
+            wait_until(lambda: number(cluster, 1, 'repaired_keys'), 60, 'the copy has begun')
+            cluster.lose(2)
+            cluster.network.isolate(2)
+            cluster.network.close_cut_links()
+            for restarts in range(1 + ('--topology' in args)):
+                if restarts:
+                    s.restart()
+                wait_for(lambda: s.conn().call('DBSIZE'), lambda reply: b'CLUSTER FORGET' in reply[1], 'the error')
+                true(not is_ready(s) and number(cluster, 1, 'partitions_missing'), 'it says so')
+            cluster.call(1, 'CLUSTER', 'FORGET', 2)
+            wait_until(lambda: is_ready(s), 60, 'it is ready')
+            true(cluster.call(1, 'DBSIZE') < KEYS, 'it serves what it has')
+        t.stop_all()
+
+
+@suite.test
+def a_new_disk_waits_for_the_other_holder(t):
     with placed(t, 3, 2, *DURABLE, '--cluster-grace-ms', 600000) as cluster:
         key, value = key_on(cluster, 2, 3), random.Random(1).randbytes(100000)
         cluster.call(2, 'SET', key, value)
@@ -132,19 +218,17 @@ def a_new_disk_waits_for_the_other_holder_and_all_nodes_report_giving_up(t):
         start_empty(cluster.nodes[2])
         wait_said(cluster.nodes[2], WAITS)
         fails(cluster.nodes[1].conn().call('GET', key), 'CLUSTERDOWN')
-        equal([number(cluster, node, 'partitions_missing') for node in (1, 2)], [0, 0])
 
-        set_grace(cluster, 100, [2])    # node 1 still assigns the partition to the other two
+        set_grace(cluster, 100, [1, 2])
         for node in 1, 2:
             wait_until(lambda: number(cluster, node, 'partitions_missing'), 60, 'node %d counts it' % node)
-            wait_said(cluster.nodes[node], MISSING)
-        equal(cluster.call(1, 'GET', key), None)
+            fails(cluster.nodes[node].conn().call('GET', key), 'CLUSTERDOWN')
 
         cluster.network.rates = {(1, 2): 1e5, (3, 2): 1e5}   # the holder is back well before its keys are
         cluster.nodes[3].start()
         for node in 1, 2:
             wait_until(lambda: not number(cluster, node, 'partitions_missing'), 60, 'node %d has all' % node)
-        true(cluster.call(2, 'GET', key) == value, 'the key is back when nothing counts as missing')
+        true(insist(cluster.nodes[2], 'GET', key) == value, 'the first reply has the key')
         cluster.network.rates = {}
         true(cluster.wait_equal()[key.encode()][1] == value, 'all nodes read it')
 
@@ -189,9 +273,10 @@ def an_intact_disk_with_empty_partitions_waits_for_nobody(t):
             end(s, in_order=True)
             with open(os.path.join(s.dir, 'weft-data', 'partitions'), 'r+b') as record:
                 record.write(b'\1\2\3')
+            s.awaits_data = False
             s.start()
             wait_said(s, b'Empty partitions count as lost')
-            wait_said(s, WAITS if factor == 1 else MISSING)
+            wait_said(s, WAITS)
         t.stop_all()
 
 
@@ -210,10 +295,9 @@ def a_dead_holder_is_replaced_by_a_node_that_has_handed_it_writes(t):
             set_factor(cluster, 1, 1)
             cluster.settle(copies=1)
             end(cluster.nodes[2], in_order=False)
-            set_grace(cluster, 100, [1])
+            cluster.call(1, 'CLUSTER', 'FORGET', 2)
             cluster.settle([1], copies=1)
             write(10 * value)
-            set_grace(cluster, 600000, [1])
             cluster.nodes[2].start()
             cluster.settle(up_to='linked')
             if value == 100:

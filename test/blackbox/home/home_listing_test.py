@@ -8,7 +8,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 from cluster import number  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, insist, others, wait_home  # noqa: E402
-from queries import scan  # noqa: E402
+from queries import fails, scan  # noqa: E402
 from resp import plain  # noqa: E402
 
 suite = Suite('home-listing', spread=True)
@@ -48,8 +48,9 @@ def a_replica_is_read_once_it_is_current(t):
         wait_until(lambda: number(cluster, home, 'home_index') > index, 60, 'the write has run')
         wait_until(lambda: cluster.info(home)['cluster_home'] == '0', 60, 'the lease has ended')
         c = cluster.nodes[home].conn()
-        equal((c('KEYS', '*'), c('DBSIZE'), c('RANDOMKEY')), ([b'plain'], 1, b'plain'))
-        equal(scan(c, 'COUNT', 1000), [b'plain'])
+        for reply in c.pipeline([('KEYS', '*'), ('DBSIZE',), ('RANDOMKEY',), ('SCAN', 0)]):
+            fails(reply, 'CLUSTERDOWN', 'cannot list the home keys')
+        equal(c('GET', 'plain'), b'1')
         wait_home(cluster, others(cluster, home), but=home)
         cluster.network.heal()
         wait_home(cluster)

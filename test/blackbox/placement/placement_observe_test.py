@@ -61,7 +61,8 @@ def no_keys_are_missing_while_one_holder_is_left(t):
         cluster.settle((1, 2), copies=2)
         for node in 1, 2:
             equal((local_keys(cluster, node), number(cluster, node, 'partitions_missing')), (KEYS, 0))
-            true(b'KEYS ARE MISSING' not in cluster.nodes[node].log(), 'there is no false alarm')
+            true(b'KEYS ARE MISSING' not in cluster.nodes[node].log() and
+                 b'lacks data of node' not in cluster.nodes[node].log(), 'there is no false alarm')
         cluster.nodes[3].start()
 
 
@@ -77,7 +78,7 @@ def doctor_finds_partitions_without_a_holder_and_without_their_data(t):
                  lambda text: 'no holder of %d partitions' % held in text, pause_s=0.2)
         cluster.call(1, 'CONFIG', 'SET', 'cluster-grace-ms', 200)
         wait_for(lambda: critical_summary(cluster.nodes[1], 'missing-keys'),
-                 lambda text: 'serves %d partitions' % held in text, pause_s=0.2)
+                 lambda text: 'in %d partitions' % held in text, pause_s=0.2)
         equal(number(cluster, 1, 'partitions_missing'), held)
         cluster.nodes[2].start()
         wait_until(lambda: number(cluster, 1, 'partitions_missing') == 0, 60, 'the holder is back')
@@ -92,8 +93,7 @@ def keys_are_missing_also_if_their_holder_was_away_since_the_start(t):
         end(cluster.nodes[1], in_order=True)
         cluster.nodes[1].start()
         cluster.call(1, 'CONFIG', 'SET', 'cluster-grace-ms', 200)
-        cluster.settle([1], copies=1)
-        equal(number(cluster, 1, 'partitions_missing'), held)
+        wait_for(lambda: number(cluster, 1, 'partitions_missing'), held)
         cluster.nodes[2].start()
         wait_until(lambda: number(cluster, 1, 'partitions_missing') == 0, 60, 'the holder is back')
 

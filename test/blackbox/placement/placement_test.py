@@ -91,9 +91,9 @@ def a_restart_moves_nothing_and_a_long_absence_does(t):
 
 
 @suite.test
-def partitions_that_are_served_without_their_data_are_reported(t):
+def partitions_that_wait_for_their_holder_are_reported(t):
     def says_so():
-        return any('KEYS ARE MISSING' in text and 'node 2' in text for text in cluster.info(1).values())
+        return any('lacks data of node 2' in text for text in cluster.info(1).values())
 
     with Cluster(t, 2, [*DURABLE, '--cluster-replication-factor', 1, '--cluster-grace-ms', 200]) as cluster:
         cluster.settle(copies=1)
@@ -103,7 +103,8 @@ def partitions_that_are_served_without_their_data_are_reported(t):
         true(not says_so(), 'nothing is missing yet')
         end(cluster.nodes[2], in_order=True)
         wait_until(says_so, 30, 'INFO says that keys are missing')
-        true(cluster.call(1, 'DBSIZE') < KEYS and b'KEYS ARE MISSING' in cluster.nodes[1].log(), 'so does the log')
+        true(b'lacks data of node 2' in cluster.nodes[1].log(), 'so does the log')
+        true(error_of(cluster, 1, 'DBSIZE').startswith('CLUSTERDOWN'), 'no count is too low')
         cluster.nodes[2].start()
         cluster.settle(copies=1)
         equal(cluster.call(1, 'DBSIZE'), KEYS)

@@ -149,7 +149,7 @@ def a_backup_goes_on_without_one_holder_and_fails_without_both(t):
 
 
 @suite.test
-def a_backup_fails_while_partitions_are_served_without_their_keys(t):
+def a_backup_fails_while_partitions_have_no_holder(t):
     with placed(t, 4, 2, '--cluster-grace-ms', 1000, '--appendonly', 'yes') as cluster:
         fill(cluster, 1)
         cluster.wait_equal()
@@ -157,17 +157,17 @@ def a_backup_fails_while_partitions_are_served_without_their_keys(t):
         for server in holders:
             server.stop(keeps_dir=True)
         for _ in range(2):
-            cluster.settle(copies=2)
+            wait_until(lambda: all(number(cluster, node, 'partitions_missing') for node in cluster.nodes), 60,
+                       'the grace is over')
             for server in cluster.nodes.values():
-                true('holders of some partitions are away' in back_up(server), 'it is refused')
-            cluster.call(1, 'MSET', *(word for i in range(2000) for word in ('new:%d' % i, 1)))
-            cluster.restart(2)
+                true('no holder that answers' in back_up(server), 'it is refused')
+            cluster.nodes[2].restart()
         cluster.nodes[3] = holders[0].start()
         cluster.settle(copies=2)
         wait_until(lambda: not any(number(cluster, node, 'partitions_missing') for node in cluster.nodes), 60,
                    'one holder is enough')
         wait_until(lambda: os.path.exists(back_up(cluster.nodes[1])), 60, 'a backup succeeds', 0.2)
-        equal(load(t, os.path.join(cluster.nodes[1].dir, 'backup.rdb')).conn()('DBSIZE'), KEYS + 2000)
+        equal(load(t, os.path.join(cluster.nodes[1].dir, 'backup.rdb')).conn()('DBSIZE'), KEYS)
 
 
 @suite.test

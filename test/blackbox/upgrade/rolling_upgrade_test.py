@@ -14,6 +14,7 @@ from cluster import QUICK, Cluster, Writers, at_once  # noqa: E402
 from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 from homes import change, homed, insist  # noqa: E402
 from old_member import CHALLENGE, REFUSAL, OldMember, greet  # noqa: E402
+from placement import key_on  # noqa: E402
 from queries import fails, scan  # noqa: E402
 from releases import LAST, begin, end, released_server, replace  # noqa: E402
 from rolling_load import Load  # noqa: E402
@@ -91,6 +92,28 @@ def an_active_active_cluster_rolls(t):
 @suite.test
 def a_partitioned_cluster_rolls(t):
     roll_topology(t, 'partitioned', copies=2)
+
+
+@suite.test
+def what_the_last_release_serves_without_its_data_fails_until_its_holder_returns(t):
+    args = [*QUICK, *DURABLE, '--cluster-replication-factor', 1, '--cluster-grace-ms', 100]
+    with Cluster(t, 3, args, binary=released_server(LAST)) as cluster:
+        cluster.settle(copies=1)
+        keys = [key_on(cluster, 3, prefix=prefix) for prefix in 'abcdefgh']
+        cluster.call(3, 'MSET', *(word for key in keys for word in (key, 'old')))
+        end(cluster.nodes[3])
+        for key in keys:
+            insist(cluster.nodes[1], 'SET', key + 'added', 'new')
+        for node in 1, 2:
+            cluster.nodes[node].awaits_data = False
+            replace(cluster.nodes[node], t.options.server)
+            wait_until(lambda: int(cluster.info(node)['cluster_partitions_missing']), 60, 'it waits for node 3')
+            for reply in cluster.nodes[node].conn().pipeline([('GET', key) for key in keys]):
+                fails(reply, 'CLUSTERDOWN')
+        begin(cluster.nodes[3], t.options.server)
+        cluster.settle(copies=1)
+        for key in keys:
+            equal(cluster.call(1, 'MGET', key, key + 'added'), [b'old', b'new'])
 
 
 @suite.test

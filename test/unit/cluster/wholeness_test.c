@@ -36,8 +36,11 @@ static void only_a_node_without_a_copy_presumes(void **state)
     assert_int_equal(wholeness_creditors(0, &members, &facts), NODE(2));
     facts.has_copy = true;
     assert_int_equal(wholeness_creditors(0, &members, &facts), 0);
+    facts = (struct wholeness_facts){0}; /* it may have taken the partition over since its report */
+    assert_int_equal(wholeness_creditors(0, &members, &facts), NODE(2));
+    members.heard = BOTH;
+    assert_int_equal(wholeness_creditors(0, &members, &facts), 0);
     members.reported = NODE(1);
-    facts = (struct wholeness_facts){0};
     assert_int_equal(wholeness_creditors(0, &members, &facts), NODE(2));
     facts.has_copy = true;
     assert_int_equal(wholeness_creditors(0, &members, &facts), 0);
@@ -56,19 +59,15 @@ static void a_debt_ends_by_evidence(void **state)
     assert_int_equal(wholeness_creditors(NODE(2), &members, &facts), 0);
 }
 
-static void without_a_copy_it_waits_for_the_grace(void **state)
+static void without_a_copy_no_timer_ends_the_wait(void **state)
 {
     struct wholeness_members members = one_is_away;
     const struct wholeness_facts facts = {0};
+    members.reported = NODE(1);
+    members.absent = NODE(2);
     assert_int_equal(wholeness_awaited(BOTH, &members, &facts), BOTH);
     members.is_partial = false;
     assert_int_equal(wholeness_awaited(BOTH, &members, &facts), BOTH);
-    members.reported = NODE(1); /* with full copies, it would not answer any client meanwhile */
-    assert_int_equal(wholeness_awaited(BOTH, &members, &facts), NODE(1));
-    members.is_partial = true;
-    assert_int_equal(wholeness_awaited(BOTH, &members, &facts), BOTH);
-    members.absent = NODE(2);
-    assert_int_equal(wholeness_awaited(BOTH, &members, &facts), NODE(1));
 }
 
 static void with_a_copy_it_waits_from_the_last_contact(void **state)
@@ -80,21 +79,14 @@ static void with_a_copy_it_waits_from_the_last_contact(void **state)
     assert_int_equal(wholeness_awaited(NODE(2), &members, &facts), NODE(2));
 }
 
-static void nobody_waits_twice_for_a_silent_member(void **state)
-{
-    const struct wholeness_facts facts = {.given_up = BOTH};
-    assert_int_equal(wholeness_awaited(BOTH, &one_is_away, &facts), NODE(1));
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_whole_holder_settles_all_debts),
         cmocka_unit_test(only_a_node_without_a_copy_presumes),
         cmocka_unit_test(a_debt_ends_by_evidence),
-        cmocka_unit_test(without_a_copy_it_waits_for_the_grace),
+        cmocka_unit_test(without_a_copy_no_timer_ends_the_wait),
         cmocka_unit_test(with_a_copy_it_waits_from_the_last_contact),
-        cmocka_unit_test(nobody_waits_twice_for_a_silent_member),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

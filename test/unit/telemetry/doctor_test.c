@@ -235,7 +235,7 @@ static void missing_keys_are_critical_and_follow_their_dead_holder(void **state)
     struct chart *chart = *state;
     set(chart, FIGURE_MISSING, 890, 899, 40);
     expect_one(chart, DOCTOR_MISSING_KEYS, DOCTOR_CRITICAL, "data directory");
-    assert_non_null(strstr(chart->f->summary, "serves 40 partitions"));
+    assert_non_null(strstr(chart->f->summary, "in 40 partitions"));
     chart->c.unheard_node = 3;
     chart->c.unheard_us = 70 * SECOND_US;
     assert_int_equal(doctor_examine(&chart->c, chart->f), 2);

@@ -37,6 +37,7 @@ struct placement_map {
     unsigned factor; /* 0: all */
     bool is_partial; /* some member lacks some partition, or is meant to. If not, `served` is all of them */
     bool has_sites;
+    bool has_unserved;                  /* some partition has nobody in `serving` */
     bool diverts;                       /* `local` is less than `served` */
     uint64_t members, linked, draining; /* `linked` includes this node */
     uint64_t own_site;                  /* ranking_site_of() */
