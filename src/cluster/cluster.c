@@ -332,6 +332,8 @@ static const char *begin_membership(struct cluster_thread *t, const struct confi
     options.newest_rule = PROTOCOL_NEWEST_RULE;
     options.release = own_release();
     options.is_witness = config->cluster_witness;
+    options.topology = config->topology;
+    options.omissions = role_find_omissions(config);
     /* A witness that has served alone has no data, so its empty table must not beat another's factor. */
     if (options.is_witness) options.cluster_id |= UINT64_C(1) << 62;
     atomic_store(&t->shared->home.is_witness, config->cluster_witness);

@@ -247,7 +247,7 @@ struct cluster {
     /* To the shards. */
     _Alignas(64) _Atomic int64_t floor_ms; /* no command sees an earlier time */
     _Atomic int64_t zero_us;               /* the cluster's time minus the monotonic clock */
-    _Atomic bool serves;
+    _Atomic bool serves, has_consistent_member;
     _Atomic unsigned rules;       /* member_table_rules() */
     _Atomic bool shares_new_word; /* from shard 0: settings/versions.h */
     struct cluster_site sites[ORIGIN_NODES];

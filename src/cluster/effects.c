@@ -301,6 +301,8 @@ static void take_gossip(struct cluster_link *link, struct reader *reader)
     cluster_tell(link->thread,
                  (struct membership_event){
                      .kind = ON_GOSSIP, .link = link->id, .state = state, .table = read_rest(reader)});
+    if (!link->thread->status->refusal) return;
+    for (link = link->thread->links; link; link = link->next) link_fail(link, CAUSE_NETWORK);
 }
 
 static void tell_progress(struct cluster_thread *t)

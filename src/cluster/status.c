@@ -51,6 +51,7 @@ uint64_t cluster_memory_bytes(const struct cluster *cluster)
 
 void status_publish_table(struct cluster_thread *t)
 {
+    bool has_consistent = false;
     for (unsigned node = 1; node < ORIGIN_NODES; node++) {
         const struct member_entry *entry = &t->status->table.entries[node];
         struct cluster_member *member = &t->shared->nodes[node];
@@ -60,6 +61,7 @@ void status_publish_table(struct cluster_thread *t)
                            "Node %u is no longer a member: CLUSTER FORGET has removed it, or it has stopped "
                            "after a drain or without keeping data",
                            node);
+        has_consistent |= t->origins[node] && entry->topology == CONFIG_TOPOLOGY_CONSISTENT;
         store_text(member->host, entry->address.host, sizeof member->host);
         store_text(member->hostname, entry->endpoint.hostname, sizeof member->hostname);
         store_text(member->site, entry->site, sizeof member->site);
@@ -75,6 +77,7 @@ void status_publish_table(struct cluster_thread *t)
                                      : entry->flags & MEMBER_IS_SERVING ? CLUSTER_MEMBER_SERVES
                                                                         : CLUSTER_MEMBER_JOINS);
     }
+    atomic_store(&t->shared->has_consistent_member, has_consistent);
     atomic_store(&t->shared->protocol, member_table_protocol(&t->status->table));
     atomic_store(&t->shared->rules, member_table_rules(&t->status->table));
     atomic_store(&t->shared->id, t->status->table.cluster_id);

@@ -72,9 +72,19 @@ static void warn_of_overrides(const struct load *load)
             load, "cluster-replication-factor all overrides topology partitioned: every node holds all keys");
 }
 
+/* An empty value counts as a missing line, since a template makes that of an unset variable. */
+static void resolve_site(struct config *config)
+{
+    if (!config->cluster_site.len)
+        config->authors[config_row_find(SLICE("cluster-site")) - config_rows] = CONFIG_BY_DEFAULT;
+    if (slice_equal(config_text_slice(&config->cluster_site), SLICE("none")))
+        config_text_set(&config->cluster_site, SLICE(""));
+}
+
 bool config_topology_apply(struct load *load)
 {
     struct config *config = load->config;
+    resolve_site(config);
     if (config->topology == CONFIG_TOPOLOGY_CUSTOM) return true;
     const char *why = find_contradiction(config);
     if (why) {

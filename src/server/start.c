@@ -167,6 +167,9 @@ struct node *start_node(const struct node_host *host, struct config *config, str
     uint64_t seed;
     io_entropy(first, &seed, sizeof seed);
     char reason[LOG_REASON_MAX] = "", options[LOG_OPTIONS_MAX] = "";
+    const char *refusal =
+        host->log_start && !config->export_file.len ? peers_check_stored_role(first, config) : nullptr;
+    if (refusal) return fail(host, refusal);
     if (host->log_start && !apply_options(host, config, first, options, reason)) return fail(host, reason);
     const bool is_member = host->cluster_start && config->cluster_node_id && !config->export_file.len;
     struct settings *settings = is_member ? settings_open(host, first, config, reason, sizeof reason) : NULL;

@@ -98,7 +98,7 @@ def a_cluster_through_its_life(t):
     for node, s in nodes.items():
         nodes.configure(node, 'partitioned')
         s.restart()
-        nodes.check_data('')
+        nodes.check_data('' if node == list(nodes)[-1] else '*')
     equal((nodes.run(STATUS, status=None)['topology'], admin.setting(nodes[4], 'cluster-replication-factor')),
           ('partitioned', '2'))
     nodes.spoil_and_restore(RESTORE, '')

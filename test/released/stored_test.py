@@ -25,6 +25,7 @@ from shared_settings import SHARED, admitting, edit, values, wait_login
 
 suite = Suite('data of releases')
 DURABLE = ['--appendonly', 'yes']
+ALONE = ['--cluster-node-id', 0]
 SHARES = 'version-3/shares'  # written by record_dotted.py, not by a release
 # What each fixture was recorded for, in the words of formats.py.
 SINCE_0_4 = {
@@ -203,7 +204,7 @@ def archives_are_verified(t):
 def dotted_files_open_with_and_without_a_cluster(t):
     """Written by record_dotted.py, not by a release."""
     name, port = 'version-3/member', servers.free_port()
-    for flags in ([], [*member_args(2, port, [port], bind=None), '--cluster-start-wait-ms', 0]):
+    for flags in (ALONE, [*member_args(2, port, [port], bind=None), '--cluster-start-wait-ms', 0]):
         assert_keeps(start_on(t, name, DURABLE + flags, 3), name)
 
 
@@ -211,7 +212,7 @@ def dotted_files_open_with_and_without_a_cluster(t):
 def home_keys_open_with_and_without_a_cluster(t):
     """Written by record_dotted.py, not by a release."""
     name, port = 'version-3/home', servers.free_port()
-    assert_keeps(start_on(t, name, DURABLE, 3), name)
+    assert_keeps(start_on(t, name, DURABLE + ALONE, 3), name)
     s = t.start(DURABLE + [*member_args(9, port, bind=None),
                            '--cluster-home-keys', '*', '--cluster-start-wait-ms', 0], shards=2, start=False)
     os.remove(stored.unpack(name, s.dir) + '/weft-data/members')
@@ -486,7 +487,7 @@ def large_keys_open_and_merge(t):
 @suite.test
 def large_keys_open_without_a_cluster(t):
     for fixture in stored.having('large-1') + stored.having('large-2'):
-        assert_keeps(start_on(t, fixture, DURABLE, 3), fixture)
+        assert_keeps(start_on(t, fixture, DURABLE + ALONE, 3), fixture)
 
 
 def sessions(cluster, node):

@@ -44,7 +44,7 @@ static void become_stray(struct cluster_thread *t, enum stray stray)
 
 bool admission_is_stray(const struct cluster_thread *t)
 {
-    return t->admission->stray != STRAY_NONE;
+    return t->admission->stray != STRAY_NONE || t->status->refusal;
 }
 
 /* ---- old disks ---- */
@@ -270,6 +270,7 @@ static void take_message(struct cluster_link *link, struct reader *reader)
 static void tick(struct cluster_thread *t)
 {
     open_vetted_links(t);
+    if (t->status->refusal) cluster_complain(t, "%s", t->status->refusal);
     if (t->admission->stray == STRAY_OLD_DISK)
         cluster_complain(t,
                          "This node is refused: most members of its cluster were restored from a file, and "

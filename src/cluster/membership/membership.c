@@ -68,7 +68,7 @@ static bool lacks_site(const struct membership *m)
 
 static bool lacks_data(const struct membership *m)
 {
-    return lacks_site(m) || m->lacks_data || m->needed_links & ~m->status.linked;
+    return m->status.refusal || lacks_site(m) || m->lacks_data || m->needed_links & ~m->status.linked;
 }
 
 static void advance_start(struct membership *m)
@@ -111,6 +111,9 @@ static void hear_gossip(struct membership *m, struct link *link, const struct me
     m->status.is_latecomer |=
         link->peer_state == MEMBERSHIP_LOADING && m->status.table.cluster_id != cluster_id;
     link->peer_state = event->state;
+    /* Once the node serves, another process's entry is a rival's. */
+    if (m->status.state != MEMBERSHIP_SERVING && !m->status.refusal)
+        m->status.refusal = role_check(&m->status.table.entries[own_node(m)], m->options.omissions);
 }
 
 /* Version 1 is left to the factors that nodes without a table start with, so that any change beats them. */
@@ -155,7 +158,8 @@ static void claim_entry(struct membership *m)
                                .address = m->announced,
                                .factor = m->options.factor,
                                .endpoint = m->options.endpoint,
-                               .protocol = m->options.protocol,
+                               .topology = (uint8_t)m->options.topology,
+                               .protocol = (uint8_t)m->options.protocol,
                                .release = m->options.release,
                                .is_reusing = m->reused != 0,
                                .reused = m->reused ? m->reused : known->reused};
@@ -466,7 +470,7 @@ struct membership_effects membership_step(struct membership *m, const struct mem
         require_oldest_protocol(m);
         routes_prefer_relays(m);
         routes_advance(m);
-        if (!m->has_left) claim_entry(m);
+        if (!m->has_left && !m->status.refusal) claim_entry(m);
         links_dial(m);
         links_gossip(m);
         links_update_status(m);

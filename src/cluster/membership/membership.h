@@ -37,9 +37,10 @@
  *                                         ▲───────────────── REPAIR_DONE ───────────────┘
  *
  * Only a node writes its own entry of the member table, apart from FORGET, and it overwrites any other that
- * it finds there. So a forgotten node that returns is a member again. An entry names the origin that it has
- * overwritten: a process that finds itself named has a rival with the same node ID. Links and routes go by
- * origin, so both stay linked unless the caller refuses one (link/admission.h), and both report it.
+ * it finds there, unless that would drop a role (role.h). So a forgotten node that returns is a member again.
+ * An entry names the origin that it has overwritten: a process that finds itself named has a rival with the
+ * same node ID. Links and routes go by origin, so both stay linked unless the caller refuses one
+ * (link/admission.h), and both report it.
  *
  * Invariants, checked after each step:
  *  1. At most one link is open to an origin, and none to this node's own.
@@ -53,8 +54,7 @@
 #ifndef WEFT_CLUSTER_MEMBERSHIP_MEMBERSHIP_H
 #define WEFT_CLUSTER_MEMBERSHIP_MEMBERSHIP_H
 
-#include "cluster/membership/table.h"
-#include "config/config.h"
+#include "cluster/membership/role.h"
 
 #define MEMBERSHIP_SEEDS_MAX 64
 #define MEMBERSHIP_TICK_MS   100 /* a step is due at least this often */
@@ -116,6 +116,8 @@ struct membership_options {
     uint8_t factor; /* as configured; 0: all */
     enum config_author factor_author;
     char zone[MEMBER_ZONE_MAX], site[MEMBER_ZONE_MAX];
+    enum config_topology topology;
+    struct role_omissions omissions;
     struct member_endpoint endpoint;
     uint16_t protocol, newest_rule; /* PROTOCOL_NEWEST and PROTOCOL_NEWEST_RULE, except in tests */
     uint32_t release;
@@ -241,6 +243,7 @@ struct membership_status {
     bool is_latecomer;     /* its cluster had begun to serve before this process met it */
     bool is_returning;     /* the table has named an earlier start of this node */
     bool is_factor_edited; /* since this node's last start */
+    const char *refusal;   /* by role_check(), for good: it neither claims its entry nor serves */
     struct member_table table;
 };
 

@@ -52,6 +52,7 @@ int member_entry_compare(const struct member_entry *a, const struct member_entry
     if (!order) order = strcmp(a->zone, b->zone);
     if (!order) order = strcmp(a->endpoint.hostname, b->endpoint.hostname);
     /* Last, so that nodes which do not know these fields order all else in the same way. */
+    if (!order) order = a->topology - b->topology;
     if (!order) order = a->protocol - b->protocol;
     if (!order) order = (a->release > b->release) - (a->release < b->release);
     if (!order) order = (a->reused > b->reused) - (a->reused < b->reused);
@@ -100,7 +101,7 @@ size_t member_table_encode(const struct member_table *table, uint8_t out[MEMBER_
             at = varint_put(at, endpoint->console_port);
             *at++ = (uint8_t)endpoint->console_has_tls;
         }
-        at = varint_put(varint_put(at, entry->protocol), entry->release);
+        at = varint_put(varint_put(at, entry->protocol + 256U * entry->topology), entry->release);
         *at++ = entry->reused ? 1 + entry->is_reusing : 0;
         if (entry->reused) at = put(at, &entry->reused, sizeof entry->reused);
         const size_t site_len = strlen(entry->site);
@@ -182,7 +183,9 @@ static void read_entry(struct reader *reader, uint8_t format, struct member_entr
     if (entry->flags & HAS_ENDPOINT) read_endpoint(reader, entry);
     if (entry->flags & HAS_CONSOLE) read_console(reader, entry);
     if (format >= FORMAT_WITH_VERSIONS) {
-        entry->protocol = (uint16_t)read_at_most(reader, UINT16_MAX);
+        const uint64_t both = read_at_most(reader, UINT16_MAX);
+        entry->protocol = (uint8_t)(both % 256);
+        entry->topology = (uint8_t)(both / 256);
         entry->release = (uint32_t)read_at_most(reader, UINT32_MAX);
         const uint64_t reuse = read_at_most(reader, 2);
         entry->is_reusing = reuse == 2;

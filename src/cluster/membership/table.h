@@ -7,13 +7,16 @@
  *             entries, by ascending node ID | CRC32C u32 of all that
  *     entry   origin u64 | replaces u64 | version | flags u8 | port | client port | host length | host |
  *             [ factor u8 | zone length | zone ] | [ TLS port | host name length | host name ] |
- *             [ console port | console has TLS u8 ] | [ protocol | release | reuse u8 | [ origin u64 ] ] |
- *             [ site length | site ]
+ *             [ console port | console has TLS u8 ] |
+ *             [ protocol + 256 * topology | release | reuse u8 | [ origin u64 ] ] | [ site length | site ]
  *
  * Format 3 has the factor, the rules and each entry's protocol. Format 4 adds the sites, and is written only
  * if there is one. Files of earlier releases may have format 2, with the factor, or format 1. `reuse` is 0
  * without a reused origin, 2 if this process reuses it, and 1 if an earlier one did. An entry has its other
  * optional parts if flags 8, 32 and 64 are set. Numbers without a width are varints.
+ *
+ * Release 0.5.0 stores and relays the topology as a part of the protocol. It uses only the lowest protocol of
+ * all members, which is its own.
  *
  * Pure. Tests: test/unit/cluster/membership_table_test.c. */
 #ifndef WEFT_CLUSTER_MEMBERSHIP_TABLE_H
@@ -61,11 +64,12 @@ struct member_entry {
     char zone[MEMBER_ZONE_MAX];
     struct member_endpoint endpoint;
     /* Both are 0 if the entry has come in an older format; the same entry with them is the greater one. */
-    uint16_t protocol;          /* the newest that the process speaks */
+    uint8_t protocol;           /* the newest that the process speaks */
     uint32_t release;           /* release_number() */
     bool is_reusing;            /* this process, and not only an earlier one */
     uint64_t reused;            /* the origin that the node has last reused (origins/reuse.h), or 0 */
     char site[MEMBER_ZONE_MAX]; /* empty also if the entry has come in an older format */
+    uint8_t topology;           /* enum config_topology; 0 also from releases before 0.6.0 */
 };
 
 /* All zeros is an empty table. */

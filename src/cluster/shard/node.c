@@ -180,6 +180,26 @@ const char *peers_find_fixed(const struct node *node, const struct config *old, 
 
 /* ---- life ---- */
 
+const char *peers_check_stored_role(struct io *io, const struct config *config)
+{
+    char path[LOG_PATH_MAX];
+    struct member_table table = {0};
+    size_t len = 0;
+    int error = 0;
+    snprintf(path, sizeof path, "%s/" LOG_FOLDER "/members", config->dir.len ? config->dir.ptr : ".");
+    char *bytes = io_file_load(io, path, MEMBER_TABLE_BYTES_MAX, &len, &error);
+    if (!bytes) return nullptr; /* a member reports an unreadable table later, and gets it from its peers */
+    member_table_join(&table, (struct slice){bytes, len});
+    free(bytes);
+    if (config->cluster_node_id)
+        return role_check(&table.entries[config->cluster_node_id], role_find_omissions(config));
+    if (config->topology == CONFIG_TOPOLOGY_SINGLE || config_is_given(config, "cluster-node-id"))
+        return nullptr;
+    return "This node is refused: " LOG_FOLDER
+           " belongs to a member of a cluster, but cluster-node-id is not "
+           "set. Restore the cluster's lines, or set topology single or cluster-node-id 0 to serve it alone";
+}
+
 /* They stay passive until the data has been loaded. */
 static bool create_crdts(struct node *node)
 {

@@ -103,6 +103,8 @@ static inline bool peers_redirects(const struct session *session)
 /* ---- node.c ---- */
 /* Start-up, before there are shards. False: `error`. Nothing happens without cluster-node-id. */
 bool peers_open(struct node *node, const struct config *config, char *error, size_t error_len);
+/* Before a start touches its directory. Returns nullptr, or why it is refused (membership/role.h). */
+const char *peers_check_stored_role(struct io *io, const struct config *config);
 void peers_configure(const struct node *node, const struct config *config); /* what CONFIG SET can change */
 /* The name of a directive that has changed, and cannot while the node is in a cluster; else NULL. */
 const char *peers_find_fixed(const struct node *node, const struct config *old, const struct config *next);

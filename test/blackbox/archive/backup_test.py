@@ -71,7 +71,7 @@ def files_of_a_share_say_so(t):
         true(0 < keys < len(cluster.data), 'it is a share')
         equal((imported.conn()('DBSIZE'), imported.log().count(WARNING)), (keys, 1))
 
-        alone = t.start(start=False)
+        alone = t.start(['--cluster-node-id', 0], start=False)
         shutil.copytree(one.dir + '/weft-data', alone.dir + '/weft-data')
         true(WARNING in alone.start().log(), 'a start without the cluster')
         alone.conn()('SAVE')

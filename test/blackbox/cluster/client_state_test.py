@@ -146,8 +146,8 @@ def scans_through_an_active_active_pool(t):
 @suite.test
 def keys_enter_and_leave_the_home_during_a_scan(t):
     keys = [b'%s:%d' % (prefix, i) for prefix in (b'a', b'b', b'c', b'{t}a', b'{t}b') for i in range(200)]
-    for topology in 'consistent', 'active-active', 'partitioned':
-        with Cluster(t, 3, [*QUICK, '--topology', topology]) as cluster:
+    for args in ['active-active', '--cluster-home-keys', '*'], ['active-active'], ['partitioned']:
+        with Cluster(t, 3, [*QUICK, '--topology', *args]) as cluster:
             pool = connect(cluster)
             pool[0].pipeline([('SET', key, 1) for key in keys])
             cluster.wait_stable()

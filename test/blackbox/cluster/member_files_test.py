@@ -101,7 +101,7 @@ def edits_that_have_crossed_are_replayed_in_order(t):
         cluster.wait_equal()
         wanted = cluster.call(1, 'MGET', *keys)
         for s in cluster.nodes.values():
-            alone = t.start(start=False)
+            alone = t.start(['--cluster-node-id', 0], start=False)
             s.copy_data(alone.dir, without=('pid',))
             equal(alone.start().conn()('MGET', *keys), wanted)
 
@@ -169,7 +169,7 @@ def export_and_save_rdb_read_them(t):
 def a_member_leaves_its_cluster(t):
     s = filled_member(t, DURABLE)
     before = contents(s)
-    equal(contents(crash(s, ['--appendonly', 'yes', '--appendfsync', 'everysec'])), before)
+    equal(contents(crash(s, ['--topology', 'single'])), before)
     play(s, [('RPUSH', 'list:small', 'alone'), ('HSET', 'hash:small', 'alone', 1), ('WAITAOF', 1, 0, 0)])
     equal(record_version(s), 2)
     before = contents(s)
@@ -220,7 +220,7 @@ def what_peers_have_sent_is_kept(t):
         cluster.wait_equal()
         before = contents(two)
         one.kill()
-        equal(contents(crash(two, [])), before)
+        equal(contents(crash(two, ['--cluster-node-id', 0])), before)
 
 
 if __name__ == '__main__':

@@ -1,15 +1,17 @@
 #!/usr/bin/python3
-"""`topology` sets defaults, which every explicit directive overrides, and refuses what contradicts it."""
+"""`topology` sets defaults, which every explicit directive overrides, and refuses what contradicts it.
+A node keeps its topology, its site and its role as a witness."""
 import os
 import pathlib
+import shutil
 import sys
 import tempfile
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import Cluster, config_file, member_args  # noqa: E402
+from cluster import QUICK, Cluster, config_file, end, member_args  # noqa: E402
 from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 from homes import change, insist, wait_said  # noqa: E402
-from queries import findings  # noqa: E402
+from queries import fails, findings, pairs  # noqa: E402
 import server as servers  # noqa: E402
 
 suite = Suite('the topology directive')
@@ -109,10 +111,10 @@ def rewrite_writes_what_differs_from_the_topology(t):
         s = cluster.nodes[1]
         equal(written(s), [])
         cluster.call(1, 'CONFIG', 'SET', 'appendfsync', 'everysec')
-        change(cluster, 1, '')
-        equal(sorted(written(s)), ['appendfsync everysec', 'cluster-home-keys ""'])
+        cluster.call(1, 'CONFIG', 'SET', 'cluster-replication-factor', 2)
+        equal(sorted(written(s)), ['appendfsync everysec', 'cluster-replication-factor 2'])
         # Node 2 has not rewritten its file. The defaults that it starts with again are no edit.
-        changed = {**CONSISTENT, 'appendfsync': 'everysec', 'cluster-home-keys': ''}
+        changed = {**CONSISTENT, 'appendfsync': 'everysec', 'cluster-replication-factor': '2'}
         wait_until(lambda: settings(cluster.nodes[2]) == changed, 10, 'node 2 has the changes')
         cluster.restart(1, 2)
         wait_until(lambda: all(settings(s) == changed for s in cluster.nodes.values()), 10, 'the changes stay')
@@ -135,6 +137,93 @@ def a_topology_can_replace_its_directives_node_by_node(t):
             equal([settings(other) for other in cluster.nodes.values()], [changed] * 3)
 
 
+def without(server, directive):
+    """Stops it, and removes that option. Returns the option."""
+    end(server, in_order=True)
+    at = server.args.index(directive)
+    option = server.args[at:at + 2]
+    del server.args[at:at + 2]
+    return option
+
+
+def refuses_to_start(server, reason):
+    def files():
+        return {path.name: path.read_bytes() for path in pathlib.Path(server.dir, 'weft-data').iterdir()}
+    before = files()
+    server.launch()
+    equal(server.process.wait(servers.PATIENCE_S), 1)
+    server.kill()
+    true(reason in server.log_tail(), server.log_tail())
+    true(files() == before, 'its files are unchanged')
+
+
+@suite.test
+def a_node_keeps_its_role_on_its_own_disk_and_on_a_new_one(t):
+    def each(node):
+        return ['--cluster-witness', 'yes'] if node == 3 else ['--cluster-site', 'ab'[node - 1]]
+
+    def roles():
+        return [(row[b'id'], row[b'site'], b'S' in row[b'partitions'])
+                for row in map(pairs, cluster.call(1, 'CLUSTER', 'PLACEMENT'))]
+
+    with Cluster(t, 3, [*QUICK, '--topology', 'active-active'], each=each) as cluster:
+        wanted = roles()
+        for node, directive, remover in ((2, '--topology', 'custom'), (2, '--cluster-site', 'none'),
+                                         (3, '--cluster-witness', 'no')):
+            s, remedy = cluster.nodes[node], 'set it to %s to remove it' % remover
+            option = without(s, directive)
+            if directive == '--cluster-site':
+                s.args += [directive, '']       # as from a template
+            refuses_to_start(s, remedy)
+            shutil.rmtree(os.path.join(s.dir, 'weft-data'))
+            os.truncate(s.log_path, 0)
+            s.args += ['--cluster-start-wait-ms', '600000']
+            s.launch()
+            wait_said(s, remedy.encode())
+            fails(s.conn().call('GET', 'k'), 'LOADING')
+            equal([row[:2] for row in roles()], [row[:2] for row in wanted])
+            s.kill()
+            s.args += option
+            s.start()
+            cluster.settle()
+            equal(roles(), wanted)
+
+        for node, directive, remover in ((2, '--cluster-site', 'none'), (3, '--cluster-witness', 'no'),
+                                         (2, '--topology', 'custom')):
+            s = cluster.nodes[node]
+            s.args += [directive, remover]
+            cluster.restart(node)
+            while directive in s.args:
+                without(s, directive)
+            s.start()
+            cluster.settle()
+        equal(roles(), [(1, b'a', True), (2, b'', True), (3, b'', True)])
+
+
+@suite.test
+def a_members_directory_is_served_alone_only_on_request(t):
+    with Cluster(t, 2, [*QUICK, '--topology', 'active-active']) as cluster:
+        s = cluster.nodes[1]
+        cluster.call(1, 'SET', 'k', 'v')
+        end(s, in_order=True)
+        s.args = []
+        refuses_to_start(s, 'belongs to a member of a cluster')
+        s.args = ['--topology', 'single']
+        equal(s.start().conn()('GET', 'k'), b'v')
+
+
+@suite.test
+def all_keys_stay_at_home_while_any_member_is_consistent(t):
+    with Cluster(t, 3, ['--topology', 'consistent']) as cluster:
+        insist(cluster.nodes[1], 'SET', 'k', 'v')
+        for node, s in cluster.nodes.items():
+            fails(s.conn().call('CONFIG', 'SET', 'cluster-home-keys', 'lock:*'), 'ERR', 'topology consistent')
+            s.args += ['--topology', 'active-active']
+            s.restart()
+            cluster.settle(patterns='*' if node < 3 else '')
+        equal(cluster.wait_equal()[b'k'][1], b'v')
+
+
 @suite.test
 def doctor_names_settings_that_contradict_it(t):
     def conflict(server):
@@ -148,10 +237,8 @@ def doctor_names_settings_that_contradict_it(t):
         s.conn()('CONFIG', 'SET', 'cluster-replication-factor', factor)
         wait_for(lambda s=s: conflict(s), lambda text: 'but cluster-replication-factor' in text)
         s.kill()
-    with Cluster(t, 2, ['--topology', 'consistent']) as cluster:
+    with Cluster(t, 2, ['--topology', 'consistent', '--cluster-home-keys', '@bullmq']) as cluster:
         other = cluster.nodes[2]
-        equal(conflict(other), '')
-        change(cluster, 1, '@bullmq')
         wait_for(lambda: conflict(other), lambda text: 'cluster-home-keys is not *' in text)
         change(cluster, 1, '*')
         wait_for(lambda: conflict(other), '')

@@ -46,7 +46,7 @@ def wait_contents(server, wanted):
 
 
 def alone_on_copy(t, server, *args, **how):
-    alone = t.start(args, start=False, **how)
+    alone = t.start(['--cluster-node-id', 0, *args], start=False, **how)
     server.copy_data(alone.dir, without=('pid',))
     return alone
 

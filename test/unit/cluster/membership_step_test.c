@@ -202,7 +202,8 @@ static void gossip_entry(uint64_t link, struct member_entry entry)
 static void a_new_entry_ends_the_back_off(void **state)
 {
     uint64_t link = greet(0x202, 1);
-    gossip_entry(link, (struct member_entry){1, 0x303, 0, 0, {3, 0, "old"}, 0, "", {0}, 0, 0, false, 0, ""});
+    gossip_entry(link,
+                 (struct member_entry){1, 0x303, 0, 0, {3, 0, "old"}, 0, "", {0}, 0, 0, false, 0, "", 0});
     for (int dials = 0; dials < 6; dials++) {
         STEP(.kind = ON_CLOSED, .link = only(DO_DIAL)->link);
         while (dials < 5 && !count(DO_DIAL)) {
@@ -212,7 +213,7 @@ static void a_new_entry_ends_the_back_off(void **state)
     }
     now_ms += MEMBERSHIP_TICK_MS;
     gossip_entry(link,
-                 (struct member_entry){2, 0x403, 0x303, 0, {3, 0, "new"}, 0, "", {0}, 0, 0, false, 0, ""});
+                 (struct member_entry){2, 0x403, 0x303, 0, {3, 0, "new"}, 0, "", {0}, 0, 0, false, 0, "", 0});
     assert_string_equal(only(DO_DIAL)->address->host, "new");
 }
 
@@ -235,7 +236,8 @@ static void of_two_automatic_ids_only_the_lower_origin_yields(void **state)
                                              0,
                                              false,
                                              0,
-                                             ""});
+                                             "",
+                                             0});
     assert_int_equal(only(DO_REPORT)->cause, CAUSE_DUPLICATE_ID);
     assert_int_equal(count(DO_RENUMBER), 0);
     now_ms += 1000;
@@ -251,7 +253,8 @@ static void of_two_automatic_ids_only_the_lower_origin_yields(void **state)
                                              0,
                                              false,
                                              0,
-                                             ""});
+                                             "",
+                                             0});
     assert_in_range(only(DO_RENUMBER)->node, 2, 63);
 }
 
@@ -322,7 +325,7 @@ static void start_later_version(unsigned seed_count)
     assert_int_equal(membership_status(m)->state, MEMBERSHIP_SERVING);
 }
 
-static unsigned rules_after(uint64_t link, unsigned node, uint16_t protocol)
+static unsigned rules_after(uint64_t link, unsigned node, uint8_t protocol)
 {
     const uint64_t version = membership_status(m)->table.entries[node].version + 1;
     gossip_entry(link,

@@ -111,7 +111,7 @@ static void the_first_format_is_read(void **state)
 {
     struct member_table expected = {.cluster_id = 9}, table = {0};
     expected.entries[2] = (struct member_entry){
-        5, 0x42, 0x82, MEMBER_IS_SERVING, {16379, 6379, "::1"}, 0, "", {0}, 0, 0, false, 0, ""};
+        5, 0x42, 0x82, MEMBER_IS_SERVING, {16379, 6379, "::1"}, 0, "", {0}, 0, 0, false, 0, "", 0};
     memcpy(bytes, sample, SAMPLE_LEN);
     assert_int_equal(join_bytes(&table, seal(SAMPLE_LEN)), MEMBER_TABLE_CHANGED);
     assert_true(are_equal(&table, &expected));
@@ -126,8 +126,8 @@ static void the_format_with_a_factor_and_a_zone_is_read(void **state)
                                  "\x02\x04west";
     struct member_table expected = {.cluster_id = 9, .factor_version = 4, .factor = 3};
     struct member_table table = {0};
-    expected.entries[2] =
-        (struct member_entry){5, 0x42, 0, MEMBER_IS_DRAINING, {1, 2, ""}, 2, "west", {0}, 0, 0, false, 0, ""};
+    expected.entries[2] = (struct member_entry){
+        5, 0x42, 0, MEMBER_IS_DRAINING, {1, 2, ""}, 2, "west", {0}, 0, 0, false, 0, "", 0};
     memcpy(bytes, placed, sizeof placed - 1);
     assert_int_equal(join_bytes(&table, seal(sizeof placed - 1)), MEMBER_TABLE_CHANGED);
     assert_true(are_equal(&table, &expected));
@@ -146,7 +146,7 @@ static void the_encoding_of_versions_is_fixed(void **state)
     struct member_table expected = {.cluster_id = 9, .rules = 10};
     struct member_table table = {0};
     expected.entries[2] = (struct member_entry){
-        5, 0x42, 0, 0, {1, 2, ""}, 0, "", {0}, 11, release_number(0, 3, 1), true, 0x82, ""};
+        5, 0x42, 0, 0, {1, 2, ""}, 0, "", {0}, 11, release_number(0, 3, 1), true, 0x82, "", 0};
     assert_int_equal(member_table_encode(&expected, bytes), sizeof versioned - 1 + 4);
     assert_memory_equal(bytes, versioned, sizeof versioned - 1);
     assert_int_equal(join_bytes(&table, seal(sizeof versioned - 1)), MEMBER_TABLE_CHANGED);
@@ -232,12 +232,12 @@ static void the_largest_table_fits(void **state)
     struct member_table table = {.cluster_id = UINT64_MAX, .factor_version = INT64_MAX}, empty = {0};
     for (unsigned node = 1; node < ORIGIN_NODES; node++) {
         table.entries[node] = (struct member_entry){
-            INT64_MAX, node, 1, 0, {UINT16_MAX, UINT16_MAX, ""}, 63, "", {0}, 0, 0, false, 0, ""};
+            INT64_MAX, node, 1, 0, {UINT16_MAX, UINT16_MAX, ""}, 63, "", {0}, 0, 0, false, 0, "", 0};
         memset(table.entries[node].zone, 'z', MEMBER_ZONE_MAX - 1);
         memset(table.entries[node].site, 's', MEMBER_ZONE_MAX - 1);
         memset(table.entries[node].address.host, 'h', MEMBER_ADDRESS_HOST_MAX - 1);
         table.entries[node].endpoint = (struct member_endpoint){UINT16_MAX, UINT16_MAX, 1, ""};
-        table.entries[node].protocol = UINT16_MAX;
+        table.entries[node].protocol = table.entries[node].topology = UINT8_MAX;
         table.entries[node].release = UINT32_MAX;
         table.entries[node].reused = node;
         memset(table.entries[node].endpoint.hostname, 'n', MEMBER_ADDRESS_HOST_MAX - 1);

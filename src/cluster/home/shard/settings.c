@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "base/mutant.h"
 #include "config/config_text.h"
 #include "shard/load_state.h"
 
@@ -215,6 +216,12 @@ bool home_settings_allow(const struct node *node, struct slice text, char *error
     if (home_text_is(&next, text)) return true;
     if (load_state_access(node) != LOAD_ACCESS_ALL) {
         snprintf(error, error_len, "a load has not ended; see LOAD STATUS");
+        return false;
+    }
+    bool keeps_all = atomic_load(&cluster->has_consistent_member) && home_text_is(&next, SLICE("*"));
+    if (MUTANT(first_edit_narrows_patterns)) keeps_all = false;
+    if (keeps_all) {
+        snprintf(error, error_len, "a member has topology consistent; change that on every member first");
         return false;
     }
     for (unsigned id = 1; id < ORIGIN_NODES; id++) {
