@@ -8,6 +8,7 @@
 #include "sim/apps/edits.h"
 #include "sim/apps/home/home.h"
 #include "sim/apps/lifecycle/foundings.h"
+#include "sim/apps/lifecycle/roles.h"
 #include "sim/apps/repeats.h"
 #include "sim/format.h"
 #include "sim/plan/tuning.h"
@@ -98,15 +99,19 @@ static void add_for_apps(struct options *options, const struct process *process)
     if (s->events) add(options, "--cluster-keyspace-events yes --notify-keyspace-events E$");
     if (s->reads == READS_REPLICAS) add(options, "--cluster-replica-reads yes");
     if (s->backups == BACKUPS_SAVE_RDB) add(options, "--save-rdb yes");
+    const bool has_role = !roles_are_omitted(process);
+    if (s->topologies && has_role) add(options, "--topology %s", roles_topology(process));
+    if (s->topologies && !s->users) add(options, "--cluster-shared-settings no");
     if (s->users) add(options, "--cluster-shared-settings yes --user configured on >p0");
     if (s->edits) add(options, "%s", edits_mount_files(process));
     if (s->priorities) add(options, "--replica-priority %d", (process->id - 1) % 3);
     if (s->zones) add(options, "--cluster-zone z%d", process->id % s->zones);
-    if (s->sites && !s->site_names) add(options, "--cluster-site s%d", process->id % s->sites);
+    if (s->sites && !s->site_names && has_role) add(options, "--cluster-site s%d", process->id % s->sites);
     if (s->sites && s->site_names && !s->zones) add(options, "--cluster-zone z%d", process->id % s->sites);
-    if (s->home && (!s->patterns || (s->patterns == PATTERNS_BY_COMMAND && home_is_newcomer(process))))
+    if (s->home && !roles_imply_patterns(process->run) &&
+        (!s->patterns || (s->patterns == PATTERNS_BY_COMMAND && home_is_newcomer(process))))
         add(options, "--cluster-home-keys %s", s->home == HOME_ALL ? "*" : "h:*");
-    if (s->witness && process->id == s->nodes) add(options, "--cluster-witness yes");
+    if (s->witness && process->id == s->nodes && has_role) add(options, "--cluster-witness yes");
     if (s->repeats) add(options, "%s", repeats_options(process));
     if (s->archive)
         add(options, "--archive-url s3://bucket/weft?endpoint=http://store:9000 --archive-interval 1s "

@@ -10,6 +10,7 @@
 #include "persist/shard/persist.h"
 #include "server/start.h"
 #include "shard/inspect.h"
+#include "sim/apps/lifecycle/roles.h"
 #include "sim/oracle/reply_text.h"
 #include "sim/run/depot.h"
 #include "sim/trace/story.h"
@@ -197,6 +198,7 @@ static bool serve(struct process *process, const struct node_host *host, int sha
     }
     process->node = start_node(host, &process->config, first, process->run->plan.partition_limit);
     if (!process->node) io_destroy(first);
+    if (!process->node && roles_are_omitted(process)) config_free(&process->config);
     if (process->node && process->node->log)
         process->node->log->segment_bytes = process->run->plan.segment_bytes;
     if (process->node && process->node->cluster) process->node->cluster->crdt.context = process;
@@ -244,6 +246,10 @@ bool process_start(struct process *process, int shards)
     bool serves = serve(process, &host, shards, sentence, sizeof sentence);
     heap_use(heap);
     if (depot_expects_refusal(process) && !process->node) return process_start(process, shards);
+    if (!process->node && roles_are_omitted(process)) { /* its operator restores the lines */
+        process->restart_at_us = run_now_us(run) + run_draw_us(run, 1000000);
+        return false;
+    }
     if (!serves) {
         if (process->node && ((run->plan.world_rate[IO_SIM_NET_LISTEN_ERROR] && strstr(sentence, "listen")) ||
                               (run->plan.log_fails && strstr(sentence, "Cannot use the data directory")))) {

@@ -5,6 +5,7 @@
 #include "shard/shard.h"
 #include "sim/apps/home/home.h"
 #include "sim/apps/leavers.h"
+#include "sim/apps/lifecycle/roles.h"
 #include "sim/apps/placement/placement.h"
 #include "sim/nemesis/nemesis.h"
 #include "sim/nemesis/sites.h"
@@ -171,6 +172,11 @@ static void die(const struct step *s)
     if (leaves) s->node->restart_at_us = PROCESS_GONE;
 }
 
+static void omit(const struct step *s)
+{
+    if (may_start_more(s->run)) roles_omit_next(s->node);
+}
+
 static void crash_loop(const struct step *s)
 {
     for (int i = 0; i < s->numbers[0] && may_end(s->node, false); i++) {
@@ -333,7 +339,7 @@ static void drain(const struct step *s)
 
 static void forget(const struct step *s)
 {
-    if (process_has_served(s->node)) nemesis_forget(s->node, s->other);
+    if (process_has_served(s->node) || nemesis_is_stranded(s->node)) nemesis_forget(s->node, s->other);
 }
 
 static void save(const struct step *s)
@@ -426,6 +432,7 @@ static const struct verb {
     {"stop", "NODES MS", stop, true, "the same by SHUTDOWN"},
     {"wipe", "NODES MS", wipe, true, "the same, and the disk is lost"},
     {"die", "NODES", die, true, "lose the machine for good"},
+    {"omit", "NODES", omit, true, "with `topologies`, the next start lacks the lines of the node's role"},
     {"crash-loop", "NODES TIMES MS", crash_loop, false, "crash again within MS of each start"},
     {"roll", "", roll, true, "restart one node after the other, trusting /health/ready"},
     {"pause", "NODES MS", pause_process, false, "suspend the process"},

@@ -182,6 +182,12 @@ void nemesis_forget(struct process *process, const struct process *other)
     nemesis_command(process, "CLUSTER FORGET %d", other->id);
 }
 
+bool nemesis_is_stranded(const struct process *process)
+{
+    return process->up && process->node->cluster &&
+           atomic_load(&process->node->cluster->wholeness.is_stranded);
+}
+
 void nemesis_limit_memory(struct run *run, int64_t bytes)
 {
     run->plan.maxmemory = bytes;
@@ -360,7 +366,8 @@ static void on_tick(struct run *run)
     go_on_filling(run);
     FOR_RUNNING(process, run) {
         const struct condition *c = condition_of(process);
-        if (process_has_served(process) && !c->admin.pending && run_now_us(run) >= c->commands_at_us)
+        if (c->admin.pending || run_now_us(run) < c->commands_at_us) continue;
+        if (process_has_served(process) || (run->healing && nemesis_is_stranded(process)))
             repeat_commands(process);
     }
 }

@@ -72,6 +72,7 @@ void nemesis_poll(struct run *run);       /* undoes the faults whose time is ove
 void nemesis_crash(struct process *process, enum io_sim_crash how, bool vanishes, int down_ms);
 void nemesis_stop(struct process *process, int down_ms);
 void nemesis_forget(struct process *process, const struct process *other);
+bool nemesis_is_stranded(const struct process *process); /* it asks its operator for a holder, or for that */
 void nemesis_limit_memory(struct run *run, int64_t bytes); /* on all nodes, also after a restart */
 /* An operator's command, whose reply is ignored. */
 void nemesis_command(struct process *process, const char *format, ...) __attribute__((format(printf, 2, 3)));

@@ -213,11 +213,21 @@ static void add_empty_node(struct drawing *d)
     if (draw_one_in(&d->prng, 3)) add_lines(d, "wait <500>;(wipe % <500>|wipe % <500>|join)");
 }
 
+/* Edited files would count as read, though the start is refused. */
+static void add_omission(struct drawing *d)
+{
+    const struct settings *s = &d->plan->settings;
+    if (!s->topologies || s->edits || s->theme != ONLY_FAULTS || !plan_allows(d->options, "wipe", "wipe"))
+        return;
+    if (draw_one_in(&d->prng, 3)) add_lines(d, "(kill|wipe) @ <500>;omit @;wait <3000>");
+}
+
 static void add_fault(struct drawing *d, const struct weights *weights, void (*take_aim)(struct drawing *d))
 {
     size_t index = 0;
     for (int at = draw_between(&d->prng, 1, weights->total); (at -= weights->of[index]) > 0;) index++;
     take_aim(d);
+    add_omission(d);
     add_write_in_flight(d);
     d->lasts_ms = 0;
     add_lines(d, kinds[index].lines);

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "cluster/inspect.h"
+#include "cluster/wholeness/internal.h"
 #include "crdt/partition/internal.h"
 #include "persist/archive/archive.h"
 #include "persist/wal/log.h"
@@ -343,14 +344,16 @@ static void check_serving(struct process *process, struct watch *watch, int64_t 
     if (serves) watch->waited_us = 0;
     watch->has_joined &= !serves;
     if (serves || state == MEMBERSHIP_LOADING || state == MEMBERSHIP_WAITING) return;
-    /* Once it knows who has its data, it waits from the last contact, and without a copy for the grace. */
+    /* Once it knows who has its data, it waits from the last contact, and without a copy for good. */
+    const struct cluster_view view = cluster_inspect(cluster);
+    if (view.wholeness->awaited & ~view.status->linked &&
+        !bitmap_covers(view.wholeness->copies, bitmap_all()))
+        watch->waited_us = watch->alone_us = 0;
     watch->has_joined |= state == MEMBERSHIP_JOINING;
     if (state == MEMBERSHIP_JOINING) watch->alone_us = 0;
     const bool is_parted = watch->has_joined && state == MEMBERSHIP_SEEKING;
     int64_t *waited_us = is_parted ? &watch->alone_us : &watch->waited_us;
-    int64_t wait_ms = process->run->plan.start_wait_ms;
-    if (is_parted && wholeness_is_first_copy(cluster) && process->config.cluster_grace_ms > wait_ms)
-        wait_ms = process->config.cluster_grace_ms;
+    const int64_t wait_ms = process->run->plan.start_wait_ms;
     const int64_t late_us = *waited_us - wait_ms * 1000;
     *waited_us += passed_us;
     if (late_us > (state == MEMBERSHIP_SEEKING ? SLACK_US : JOINING_US))

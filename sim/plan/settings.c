@@ -41,7 +41,7 @@ static const struct preset presets[] = {
      UNDER_FAULTS
      "sites=2,2,3 site_names=site,site,zone zones=0 line_ms=3-25 line_kb=0,1000-10000 nodes=3-6 "
      "spares=0,0,1 shards=1-2 factor=0,0,0,1,2 causal=no,no,no,yes home=none,none,some locks=yes "
-     "witness=no,no,no,yes "
+     "witness=no,no,no,yes topologies=no,no,yes "
      "eviction=noeviction,noeviction,allkeys-lru priorities=no,yes ledger=3-6 pubsub=no,yes round_ms=8000 "
      "gap_ms=500-4000 line_check=none,near,stream,repair,slow,resets line_load=keys,value,home",
      "rounds=3 round_ms=20000"},
@@ -258,6 +258,7 @@ static void drop_idle(struct settings *s)
     if (s->repeats == REPEATS_RESTORE && (!s->cluster || s->archive || s->patterns))
         s->repeats = REPEATS_NONE;
     if (s->repeats) s->loads = 0;      /* their nodes would import at each start */
+    if (!s->cluster || s->repeats || s->foundings || s->loads || s->cold) s->topologies = 0;
     if (s->loads) s->grace_ms = 60000; /* after a shorter one, a node that is cut off serves without keys */
     if (s->nodes + s->spares > RUN_NODES_MAX) s->spares = 0;
     if (s->theme == ONLY_FAULTS) return;

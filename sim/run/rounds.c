@@ -7,6 +7,7 @@
 
 #include "sim/apps/home/home.h"
 #include "sim/apps/lifecycle/foundings.h"
+#include "sim/apps/lifecycle/roles.h"
 #include "sim/apps/loads/loads.h"
 #include "sim/apps/placement/placement.h"
 #include "sim/apps/repeats.h"
@@ -117,6 +118,7 @@ void rounds_play(struct run *run)
     else
         rounds_play_script(run);
     rounds_end(run);
+    if (run->plan.settings.topologies) roles_play(run);
     if (run->plan.settings.foundings) foundings_play(run);
     if (run->plan.settings.repeats) repeats_play(run);
     if (run->plan.settings.loads) loads_play(run);

@@ -53,7 +53,8 @@ bool app_open(struct app *app, struct process *process, app_handler *hear)
     if (app->pending) return false;
     if (app->redirect && !process_has_served(app->redirect)) app->redirect = NULL;
     if (app->redirect) process = app->redirect;
-    if (!process_has_served(process)) return false;
+    const bool is_operator = app == &apps->auditor || app == &condition_of(process)->admin;
+    if (!process_has_served(process) && !(is_operator && nemesis_is_stranded(process))) return false;
     if (!app->process) {
         app->next = apps->first;
         app->last_op = ++apps->count << OP_BITS;

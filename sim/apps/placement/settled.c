@@ -1,11 +1,11 @@
 /* Keys that were written when the cluster was last at rest, and that a client on each node keeps reading.
  *
  * The oracle `whole`, by docs/operate/placement.md:
- *  - Such a key never reads as absent, unless it was evicted, faults have destroyed all its copies, or two nodes
- *    have been apart for the documented wait. That is the grace. It is the start wait for a node that has full
- *    copies or an outdated one, and none for a node that does not know a member which has the key. For an
- *    outdated copy, a holder with a hung shard counts as apart.
- *  - Once the grace is over for the nodes that are down, the others serve every key. */
+ *  - Such a key never reads as absent, unless it was evicted, faults have destroyed all its copies, or the
+ *    members that have it were forgotten. A node that has a copy of the partition, but has lost the key in a
+ *    crash, serves that after the start wait if the other holders are apart from it or have a hung shard.
+ *  - Once the grace is over for the nodes that are down, the others serve every key that one of them has, and
+ *    all keys if those nodes are forgotten. */
 #include "sim/apps/placement/placement.h"
 
 #include "cluster/wholeness/internal.h"
@@ -77,14 +77,11 @@ static int64_t find_wait_us(const struct process *process, int key)
 {
     struct run *run = process->run;
     const struct cluster_view view = cluster_inspect(process->node->cluster);
-    const int grace_ms = run->plan.settings.grace_ms;
-    const int start_wait_ms = run->plan.settings.start_wait_ms;
     FOR_PROCESSES(other, run) {
         if (has_key(other, key) && !(view.status->nodes & process_bit(other))) return 0;
     }
     const bool is_outdated = bitmap_has(&view.wholeness->copies, tag_at(run, tag_of(run, key))->partition);
-    const bool is_short = (is_outdated || !view.spread->is_partial) && start_wait_ms < grace_ms;
-    return INT64_C(1000) * (is_short ? start_wait_ms : grace_ms);
+    return is_outdated ? INT64_C(1000) * run->plan.settings.start_wait_ms : INT64_MAX;
 }
 
 /* A node with an outdated copy has waited for a holder that cannot give a repair, as a shard of it hangs. */
@@ -124,18 +121,31 @@ static void on_step(struct process *process, int actor)
     }
 }
 
-static bool is_takeover_done(struct run *run)
+static bool has_copy(const struct process *process, int key)
+{
+    const unsigned partition = tag_at(process->run, tag_of(process->run, key))->partition;
+    return has_key(process, key) &&
+           bitmap_has(&cluster_inspect(process->node->cluster).wholeness->copies, partition);
+}
+
+static bool is_takeover_done(struct run *run, int key)
 {
     const struct settings *settings = &run->plan.settings;
     const int64_t since_us =
         run_now_us(run) - INT64_C(1000) * (settings->grace_ms + settings->start_wait_ms) - TAKEOVER_US;
     bool has_holder = false;
+    bool has_source = false;
+    uint64_t members = 0;
+    uint64_t running = 0;
     FOR_RUNNING(process, run) {
         if (!nemesis_is_sound(process, since_us) || !process_serves(process)) return false;
         has_holder |= !(process_map(process)->witnesses & process_bit(process));
+        has_source |= has_copy(process, key);
+        members |= process_map(process)->members & ~process_map(process)->witnesses;
+        running |= process_bit(process);
     }
-    return has_holder && nemesis_of(run)->changed_us <= since_us && !nemesis_was_cut(run, since_us) &&
-           !nemesis_was_slow(run, since_us);
+    return has_holder && (has_source || !(members & ~running)) && nemesis_of(run)->changed_us <= since_us &&
+           !nemesis_was_cut(run, since_us) && !nemesis_was_slow(run, since_us);
 }
 
 /* ---- the clients ---- */
@@ -149,7 +159,7 @@ static void hear(struct app *app, const struct answer *answer)
     const struct slice name = name_of(run, key, buffer);
     if (!answer || answer_is(answer, "-MOVED")) return;
     if (answer->is_error) {
-        if (is_takeover_done(run))
+        if (is_takeover_done(run, key))
             run_fail(run, ORACLE_WHOLE, NULL, "long after the grace, node %d answers a read of %s with%s",
                      app->process->id, name.ptr, ANSWER_TEXT(answer));
         return;
@@ -159,9 +169,8 @@ static void hear(struct app *app, const struct answer *answer)
         return;
     run->result.counts.checked[ORACLE_WHOLE]++;
     if (answer->numbers[0] != 1)
-        run_fail(run, ORACLE_WHOLE, NULL,
-                 "%s is absent through node %d, though no nodes were apart for over %d ms", name.ptr,
-                 app->process->id, (int)(settled_of(run)->apart_us / 1000));
+        run_fail(run, ORACLE_WHOLE, NULL, "%s is absent through node %d, though a member has it", name.ptr,
+                 app->process->id);
 }
 
 static void on_tick(struct run *run)
