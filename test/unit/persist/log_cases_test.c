@@ -288,72 +288,6 @@ static void test_a_rest_is_no_delay(void **state)
     destroy(&node);
 }
 
-/* As a shard does it. True: it has written by itself. */
-static bool flush(struct node *node, uint64_t epoch)
-{
-    if (log_flush(node->log, epoch)) return true;
-    log_wake(node->log);
-    run(node, 1);
-    assert_true(atomic_load(&node->log->flushed) >= epoch);
-    return false;
-}
-
-static void test_shards_write_only_after_a_quick_write(void **state)
-{
-    struct node node;
-    create(&node, CONFIG_FSYNC_NO);
-    assert_false(flush(&node, change(&node)));
-    assert_true(flush(&node, change(&node)));
-    assert_false(flush(&node, change_much(&node, 10, 200000)));
-    run(&node, SECOND_US);
-    assert_true(flush(&node, atomic_load(&node.log->epochs.now))); /* nothing to write */
-    const uint64_t epoch = change(&node);
-    assert_false(flush(&node, epoch));
-    crash(&node, IO_SIM_KILL);
-    assert_true(look(&node, false));
-    assert_int_equal(node.found.place.epoch, epoch);
-    begin(&node, CONFIG_FSYNC_NO);
-    destroy(&node);
-}
-
-static void test_a_sync_delays_no_flush_and_does_not_cover_it(void **state)
-{
-    struct node node;
-    create(&node, CONFIG_FSYNC_NO);
-    const uint64_t before = change(&node);
-    flush(&node, before);
-    io_sim_disk_stall(node.world, io_sim_now_us(node.world) + SECOND_US);
-    log_await(node.log);
-    log_wake(node.log);
-    run(&node, 1000);
-    const uint64_t during = change(&node);
-    assert_false(flush(&node, during));
-    assert_true(atomic_load(&node.log->durable) < before);
-    RUN_UNTIL(&node, atomic_load(&node.log->durable) >= before);
-    assert_int_equal(atomic_load(&node.log->durable), before);
-    assert_true(node.log->place.bytes < node.log->segment.bytes);
-    assert_recovers(&node);
-    destroy(&node);
-}
-
-static void test_a_write_of_a_shard_fails(void **state)
-{
-    struct node node;
-    create(&node, CONFIG_FSYNC_EVERYSEC);
-    flush(&node, change(&node));
-    io_sim_fault_set(node.world, IO_SIM_DISK_WRITE_ERROR, 1000000);
-    const uint64_t epoch = change(&node);
-    assert_false(log_flush(node.log, epoch));
-    io_sim_faults_freeze(node.world);
-    assert_false(log_flush(node.log, change(&node)));
-    log_wake(node.log);
-    run(&node, 1000);
-    assert_int_equal(atomic_load(&node.log->error), -EIO);
-    assert_true(atomic_load(&node.log->flushed) < epoch);
-    assert_recovers(&node);
-    destroy(&node);
-}
-
 /* Leaves 3 MB that were never synced, and looks at them. Returns the last epoch. */
 static uint64_t find_long_tail(struct node *node)
 {
@@ -431,6 +365,72 @@ static void assert_recovers(struct node *node)
     assert_true(look(node, false));
     assert_true(node->found.place.epoch >= epoch);
     begin(node, CONFIG_FSYNC_ALWAYS);
+}
+
+/* As a shard does it. True: it has written by itself. */
+static bool flush(struct node *node, uint64_t epoch)
+{
+    if (log_flush(node->log, epoch)) return true;
+    log_wake(node->log);
+    run(node, 1);
+    assert_true(atomic_load(&node->log->flushed) >= epoch);
+    return false;
+}
+
+static void test_shards_write_only_after_a_quick_write(void **state)
+{
+    struct node node;
+    create(&node, CONFIG_FSYNC_NO);
+    assert_false(flush(&node, change(&node)));
+    assert_true(flush(&node, change(&node)));
+    assert_false(flush(&node, change_much(&node, 10, 200000)));
+    run(&node, SECOND_US);
+    assert_true(flush(&node, atomic_load(&node.log->epochs.now))); /* nothing to write */
+    const uint64_t epoch = change(&node);
+    assert_false(flush(&node, epoch));
+    crash(&node, IO_SIM_KILL);
+    assert_true(look(&node, false));
+    assert_int_equal(node.found.place.epoch, epoch);
+    begin(&node, CONFIG_FSYNC_NO);
+    destroy(&node);
+}
+
+static void test_a_sync_delays_no_flush_and_does_not_cover_it(void **state)
+{
+    struct node node;
+    create(&node, CONFIG_FSYNC_NO);
+    const uint64_t before = change(&node);
+    flush(&node, before);
+    io_sim_disk_stall(node.world, io_sim_now_us(node.world) + SECOND_US);
+    log_await(node.log);
+    log_wake(node.log);
+    run(&node, 1000);
+    const uint64_t during = change(&node);
+    assert_false(flush(&node, during));
+    assert_true(atomic_load(&node.log->durable) < before);
+    RUN_UNTIL(&node, atomic_load(&node.log->durable) >= before);
+    assert_int_equal(atomic_load(&node.log->durable), before);
+    assert_true(node.log->place.bytes < node.log->segment.bytes);
+    assert_recovers(&node);
+    destroy(&node);
+}
+
+static void test_a_write_of_a_shard_fails(void **state)
+{
+    struct node node;
+    create(&node, CONFIG_FSYNC_EVERYSEC);
+    flush(&node, change(&node));
+    io_sim_fault_set(node.world, IO_SIM_DISK_WRITE_ERROR, 1000000);
+    const uint64_t epoch = change(&node);
+    assert_false(log_flush(node.log, epoch));
+    io_sim_faults_freeze(node.world);
+    assert_false(log_flush(node.log, change(&node)));
+    log_wake(node.log);
+    run(&node, 1000);
+    assert_int_equal(atomic_load(&node.log->error), -EIO);
+    assert_true(atomic_load(&node.log->flushed) < epoch);
+    assert_recovers(&node);
+    destroy(&node);
 }
 
 static void test_every_allocation_fails_once(void **state)
