@@ -210,6 +210,22 @@ def an_archive_is_restored_onto_the_same_and_other_members(t):
 
 
 @suite.test
+def a_restore_drops_the_patterns_only_if_it_is_told_to(t):
+    bucket = new_bucket(t)
+    with homed(t, 2, *bucket.args) as cluster:
+        insist(cluster.nodes[1], 'SET', 'h:lock', 1)
+        shipped_by(cluster)
+        lose_all(cluster)
+    for args, patterns in ((), 'h:*'), (('--cluster-home-keys', ''), ''):
+        with Cluster(t, 2, [*bucket.args, '--cluster-start-wait-ms', 500, *args]) as cluster:
+            insist(cluster.nodes[1], 'SET', 'h:probe', 1)
+            cluster.settle(patterns=patterns)
+            equal([insist(s, 'GET', 'h:lock') for s in cluster.nodes.values()], [b'1'] * 2)
+            shipped_by(cluster)
+            lose_all(cluster)
+
+
+@suite.test
 def shares_are_restored_onto_other_members(t):
     bucket = new_bucket(t)
     factor = ('--cluster-replication-factor', 1)
