@@ -1,4 +1,4 @@
-/* Keyspace events with cluster-keyspace-events: each node has a subscriber, and a writer of numbered keys.
+/* Keyspace events of the whole cluster: each node has a subscriber, and a writer of numbered keys.
  *
  * The oracle `listen`: a subscriber hears of a key at most once. If it is still connected at rest, it has
  * heard of each key that was written after its subscription was confirmed, and has survived. */

@@ -96,7 +96,7 @@ static void add_for_apps(struct options *options, const struct process *process)
         s->grace_ms);
     if (process->run->plan.logs[process->index] == PLAN_KEEPS_NOTHING) add(options, "--save -");
     if (s->factor) add(options, "--cluster-replication-factor %d", s->factor);
-    if (s->events) add(options, "--cluster-keyspace-events yes --notify-keyspace-events E$");
+    if (s->events) add(options, "--notify-keyspace-events E$");
     if (s->reads == READS_REPLICAS) add(options, "--cluster-replica-reads yes");
     if (s->backups == BACKUPS_SAVE_RDB) add(options, "--save-rdb yes");
     const bool has_role = !roles_are_omitted(process);

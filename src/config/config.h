@@ -216,7 +216,7 @@ struct config {
         cluster_hot_replicas_percent, cluster_busy_limit_ms;
     int64_t cluster_replication_factor; /* 0: all */
     bool cluster_upgrade_source, cluster_enabled, cluster_prefer_own_zone, cluster_witness,
-        cluster_forward_when_unfit, cluster_keyspace_events, cluster_replica_reads;
+        cluster_forward_when_unfit, cluster_replica_reads;
     int64_t cluster_announce_tls_port;
     struct config_text cluster_announce_hostname;
     enum config_endpoint cluster_preferred_endpoint_type;
@@ -236,7 +236,6 @@ struct config {
     struct config_text dbfilename, import_file, export_file; /* what is loaded at the start, and written */
     enum config_log loglevel;
     enum config_log_format log_format;
-    bool hide_user_data_from_log;
     /* persistence */
     bool repair; /* at this start */
     bool save_rdb;

@@ -118,7 +118,6 @@ static const struct {
     [DOCTOR_FEW_VOTERS] = {"few-voters", doctor_few_voters},
     [DOCTOR_SETTINGS_DRIFT] = {"settings-drift", doctor_settings_drift},
     [DOCTOR_TOPOLOGY_CONFLICT] = {"topology-conflict", doctor_topology_conflict},
-    [DOCTOR_PARTIAL_EVENTS] = {"partial-events", doctor_partial_events},
     [DOCTOR_ARCHIVE_UNFENCED] = {"archive-unfenced", doctor_archive_unfenced},
     [DOCTOR_UNNAMED_CLUSTER] = {"unnamed-cluster", doctor_unnamed_cluster},
 };

@@ -207,7 +207,6 @@ struct doctor_case {
     bool has_factor;
     bool is_consistent, is_active_active, is_partitioned; /* by `topology` */
     bool has_all_at_home;                                 /* while keys move: as the topology has it */
-    bool has_local_events; /* keyspace events are on, without cluster-keyspace-events or cluster-enabled */
     struct doctor_claims claims;
     struct doctor_drift drift;
     int64_t homeless_since_us; /* it has home keys, and knows no home; 0: not so */
@@ -267,7 +266,6 @@ enum doctor_cause {
     DOCTOR_FEW_VOTERS,
     DOCTOR_SETTINGS_DRIFT,
     DOCTOR_TOPOLOGY_CONFLICT,
-    DOCTOR_PARTIAL_EVENTS,
     DOCTOR_ARCHIVE_UNFENCED,
     DOCTOR_UNNAMED_CLUSTER,
     DOCTOR_CAUSES

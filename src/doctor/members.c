@@ -190,13 +190,3 @@ void doctor_settings_drift(const struct doctor_case *c, struct doctor_finding *f
                     : "Unless that is intended, make the same change on every node, or start all with "
                       "cluster-shared-settings yes.";
 }
-
-void doctor_partial_events(const struct doctor_case *c, struct doctor_finding *f)
-{
-    if (!c->has_factor || !c->has_local_events) return;
-    f->severity = DOCTOR_NOTICE;
-    f->since_us = c->started_us;
-    doctor_say(
-        f, "Keyspace events are on, but subscribers get only those of the partitions that this node holds.");
-    f->advice = "Set cluster-keyspace-events to yes, unless your application subscribes on every node.";
-}

@@ -420,8 +420,6 @@ static void look_at_config(struct doctor_case *c, const struct config *config, b
     c->is_consistent = config->topology == CONFIG_TOPOLOGY_CONSISTENT;
     c->is_active_active = config->topology == CONFIG_TOPOLOGY_ACTIVE_ACTIVE;
     c->is_partitioned = config->topology == CONFIG_TOPOLOGY_PARTITIONED;
-    c->has_local_events =
-        notify_classes(config) && !config->cluster_keyspace_events && !config->cluster_enabled;
     c->syncs_always = config->appendonly && config->appendfsync == CONFIG_FSYNC_ALWAYS;
 }
 

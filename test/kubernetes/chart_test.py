@@ -190,7 +190,7 @@ def values_reach_the_pods(t):
     has(variables(objects), WEFT_MAXCLIENTS='1000000', WEFT_APPENDONLY='no', WEFT_SAVE='3600 1',
         WEFT_USER='a on\nb off', WEFT_MAXMEMORY_POLICY='noeviction', WEFT_NOTIFY_KEYSPACE_EVENTS='',
         WEFT_MAXMEMORY='1280mb', WEFT_CLUSTER_ZONE='east', WEFT_CLUSTER_REPLICATION_FACTOR='3', AWS_REGION='here',
-        WEFT_CLUSTER_HOME_KEYS=None, WEFT_CLUSTER_KEYSPACE_EVENTS='yes')
+        WEFT_CLUSTER_HOME_KEYS=None)
     has(container, image='registry.example.com/weft:20260101', imagePullPolicy='Always',
         resources={'requests': {'cpu': '250m', 'memory': '2.5Gi'}, 'limits': {'cpu': '2', 'memory': '2.5Gi'}})
     has(pod, imagePullSecrets=[{'name': 'a'}], **{key: EVERYTHING[key] for key in (

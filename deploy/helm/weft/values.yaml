@@ -39,7 +39,6 @@ image:
 #                           that is in use, or none
 #   cluster-start-wait-ms   60000, because DNS can take 30 seconds to learn a pod's address. Raise it if your DNS
 #                           caches longer, or if a missing key is worse than an unready pod
-#   cluster-keyspace-events yes in the mode `partitioned`. Set "no" if your application subscribes on every pod
 #   cluster-zone            in the mode `partitioned`, the label topology.kubernetes.io/zone of the pod's machine
 config: {}
 

@@ -1,4 +1,4 @@
-/* Keyspace events of the whole cluster, for a node with `cluster-keyspace-events`.
+/* Keyspace events of the whole cluster, for a node without `cluster-enabled`.
  *
  * Every holder of a partition fires its events. A node with subscribers, the *listener*, chooses one holder
  * of each partition as its *source*, perhaps itself. So events come once and in that holder's order, and no
@@ -9,7 +9,8 @@
  *
  *  E1 A subscription is confirmed to its client when all sources have confirmed it.
  *  E2 The sources stay the same for an *epoch*. Whatever may cause a gap ends the epoch, and the next one
- *     begins only after the subscribers have been closed.
+ *     begins only after the subscribers have been closed. After a repair of its own partitions, the listener
+ *     first lets them hear the event of each key that the repair has changed.
  *  E3 A feed has the listener's classes, whatever the source's own notify-keyspace-events is. It leaves out
  *     what the listener's subscriber counts (shard/pubsub/counts.h) prove to be unwanted.
  *

@@ -118,7 +118,8 @@ static struct gap find_gap(const struct cluster_thread *t)
     const struct listener_state *own = t->event_listener;
     const unsigned self = t->shared->node;
     if (!bitmap_covers(t->spread.serves, own->sources[self].partitions)) return (struct gap){GAP_MOVED, self};
-    if (atomic_load(&t->shared->events.repaired) & node_id_bit(self)) return (struct gap){GAP_REPAIRED, self};
+    if (atomic_load(&t->shared->events.repaired) & node_id_bit(self) && !t->repair.route)
+        return (struct gap){GAP_REPAIRED, self};
     for (uint64_t left = own->asked; left; left &= left - 1) {
         const unsigned node = (unsigned)__builtin_ctzll(left);
         if (MUTANT(events_outlive_link)) continue;

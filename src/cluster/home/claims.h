@@ -47,8 +47,7 @@ struct claims {
     _Atomic uint64_t hashes[CLAIMS_HASHES]; /* each with the minute of its last claim in the low bits */
     struct claims_sample samples[CLAIMS_SAMPLES];
     _Atomic uint32_t round;
-    _Atomic bool hides_from_log; /* hide-user-data-from-log */
-    _Atomic uint32_t version;    /* odd while `advice` changes */
+    _Atomic uint32_t version; /* odd while `advice` changes */
     _Atomic uint64_t advice[sizeof(struct claims_advice) / 8];
     /* The cluster thread's own: */
     char *patterns; /* of cluster-home-keys; or NULL */

@@ -43,10 +43,9 @@ static void claims_take(struct cluster_link *link, struct reader *reader)
     struct cluster_thread *t = link->thread;
     struct claims *claims = &t->shared->claims;
     if (!claims_compare(claims, link->log->node, reader, t->now_us)) return;
-    const struct claims_advice advice = claims_advice(claims);
-    cluster_say(t, CONFIG_LOG_WARNING, "Clients of this node and node %u may get the same job or lock. %s",
-                link->log->node,
-                atomic_load(&claims->hides_from_log) ? "DOCTOR names the keys" : advice.text);
+    cluster_say(t, CONFIG_LOG_WARNING,
+                "Clients of this node and node %u may get the same job or lock. DOCTOR names the keys",
+                link->log->node);
 }
 
 const struct cluster_protocol claims_protocol = {.messages = {{LINK_CLAIMS, .read = claims_take}},

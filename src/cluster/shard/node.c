@@ -153,7 +153,6 @@ void peers_configure(const struct node *node, const struct config *config)
     atomic_store(&cluster->departure.limit_bytes,
                  atomic_load(&cluster->evicts) ? 0 : (int64_t)config->maxmemory_bytes);
     atomic_store(&cluster->spread.grace_ms, config->cluster_grace_ms);
-    atomic_store(&cluster->claims.hides_from_log, config->hide_user_data_from_log);
     atomic_store(&cluster->is_logged, persist_logs(config));
     atomic_store(&cluster->is_stored, persist_is_on(config));
     struct secrets *secrets = secrets_create(config);

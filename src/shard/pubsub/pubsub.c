@@ -240,13 +240,20 @@ static void push(struct shard *shard, struct session *session, const struct topi
     if (!session->detaching) shard_want_output(shard, session);
 }
 
+/* It gets the messages from before the loss, but no confirmation that is still held back. */
+static void close_after_loss(struct shard *shard, struct session *session)
+{
+    const bool waits = session->block || holds_have(&session->holds, HOLD_PEERS);
+    (waits ? clients_close : clients_dismiss)(shard, session);
+}
+
 void pubsub_show(struct shard *shard, struct letter *letter)
 {
     const struct delivery *delivery = OWNER_OF(letter, struct delivery, letter);
     struct publication *publication = delivery->publication;
     for (struct subscription *s = delivery->audience->first; s; s = s->next) {
         if (UNLIKELY(publication->is_loss))
-            clients_close(shard, s->session);
+            close_after_loss(shard, s->session);
         else
             push(shard, s->session, delivery->audience->topic, publication);
     }

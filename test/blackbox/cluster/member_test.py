@@ -1,5 +1,6 @@
 #!/usr/bin/python3
 """What the clients of a cluster member see of other nodes' changes, and of expiry while a peer is away."""
+import contextlib
 import os
 import sys
 
@@ -7,7 +8,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 from cluster import Cluster  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from queries import info  # noqa: E402
-from resp import plain  # noqa: E402
+from resp import ConnectionClosed, plain  # noqa: E402
 
 suite = Suite('member')
 LOCAL = ['--bind', '127.0.0.1']
@@ -20,12 +21,17 @@ def listen(server):
     return listener
 
 
+def next_event(listener):
+    """As 'event key'."""
+    _, _, channel, key = plain(listener.read())
+    return '%s %s' % (channel.decode().split(':')[1], key.decode())
+
+
 def events_until(listener, last):
-    """As 'event key', up to and including `last`."""
+    """Up to and including `last`."""
     events = []
     while last not in events:
-        _, _, channel, key = plain(listener.read())
-        events.append('%s %s' % (channel.decode().split(':')[1], key.decode()))
+        events.append(next_event(listener))
     return events
 
 
@@ -64,9 +70,14 @@ def clients_notice(t, by_repair):
               [[b'list', b'a'], *[[[key, [[b'1-1', [b'n', b'1']]]]] for key in (b'stream', b'grouped')]])
         cluster.wait_equal()
         equal(plain(watcher.pipeline([('MULTI',), ('PING',), ('EXEC',)])[2]), None)
-        one('SET', 'end', 1)
-        wanted = ['restore list', 'restore stream'] if by_repair else ['rpush list', 'xadd stream']
-        events = events_until(listener, 'set end')
+        if by_repair:   # it cannot report keys that came and went meanwhile, so it ends with a disconnect
+            wanted, events = ['restore list', 'restore stream'], []
+            with contextlib.suppress(ConnectionClosed):
+                while True:
+                    events.append(next_event(listener))
+        else:
+            one('SET', 'end', 1)
+            wanted, events = ['rpush list', 'xadd stream'], events_until(listener, 'set end')
         equal([events.count(event) for event in ['set watched', 'del goes', *wanted]], [1] * 4, repr(events))
 
 

@@ -1,11 +1,11 @@
 #!/usr/bin/python3
-"""DOCTOR and the server log name the keys that need a home (src/cluster/home/claims.h). DOCTOR reports a lost home."""
+"""DOCTOR names the keys that need a home (src/cluster/home/claims.h). DOCTOR reports a lost home."""
 import os
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster  # noqa: E402
-from harness import Suite, equal, true, wait_until  # noqa: E402
+from harness import Suite, true, wait_for, wait_until  # noqa: E402
 from homes import homed  # noqa: E402
 
 suite = Suite('claims')
@@ -17,22 +17,22 @@ def only_keys_that_several_nodes_claim_are_named(t):
     with homed(t, 2, keys='h:*') as cluster:
         conns = {node: s.conn() for node, s in cluster.nodes.items()}
 
-        def is_logged(words, line):
+        def is_named(words, line):
             for node, c in conns.items():
                 c('LPOP', 'own:%d' % node)
                 c('SET', 'nx', 'nx', 'EX', 100)
                 c('EVAL', "return redis.call('GET', KEYS[1])", 1, 'read')
                 c('LPOP', 'h:jobs')
                 c(*words)
-            return all(line in s.log() for s in cluster.nodes.values())
+            return all(line in repr(c('DOCTOR')) for c in conns.values())
 
         patterns = 'h:*'
         for words, pattern in [(('EVAL', "return redis.call('INCR', KEYS[1])", 1, 'bull:mail:id'), '@bullmq'),
                                (('SET', 'cron\n:7', 1, 'PX', 9, 'NX'), 'cron?:*'), (('LPOP', 'jobs'), 'jobs')]:
             patterns += ' ' + pattern
-            line = b'CONFIG SET cluster-home-keys "%s"' % patterns.encode()
-            wait_until(lambda words=words, line=line: is_logged(words, line), 60, 'both log ' + pattern, 0.05)
-        equal([s.log().count(WARNING) for s in cluster.nodes.values()], [3, 3])
+            line = 'CONFIG SET cluster-home-keys "%s"' % patterns
+            wait_until(lambda words=words, line=line: is_named(words, line), 60, 'both name ' + pattern, 0.05)
+        wait_for(lambda: [s.log().count(WARNING) for s in cluster.nodes.values()], [3, 3])
         found = repr(conns[1]('DOCTOR'))
         true(patterns in found, found)
 
@@ -43,8 +43,8 @@ def only_keys_that_several_nodes_claim_are_named(t):
 
 
 @suite.test
-def the_log_can_do_without_names(t):
-    with Cluster(t, 2, ['--hide-user-data-from-log', 'yes']) as cluster:
+def the_server_log_names_no_key(t):
+    with Cluster(t, 2) as cluster:
         one, two = (s.conn() for s in cluster.nodes.values())
         log = cluster.nodes[1].log
         wait_until(lambda: one('LPOP', 'private') or two('LPOP', 'private') or WARNING in log(), 60, 'it warns', 0.05)

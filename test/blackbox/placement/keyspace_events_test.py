@@ -1,6 +1,5 @@
 #!/usr/bin/python3
-"""With cluster-keyspace-events, a subscriber gets each event of the cluster once, or is disconnected
-(src/cluster/events/events.h)."""
+"""A subscriber gets each event of the cluster once, or is disconnected (src/cluster/events/events.h)."""
 import os
 import sys
 
@@ -11,7 +10,7 @@ from placement import DURABLE, key_on, local_keys, placed, set_factor  # noqa: E
 import resp  # noqa: E402
 
 suite = Suite('keyspace-events')
-ON = ['--cluster-keyspace-events', 'yes', '--notify-keyspace-events', 'KEA']
+ON = ['--notify-keyspace-events', 'KEA']
 SMALL = ['--cluster-backlog-size', '1mb']
 SET = '__keyevent@0__:set'
 
@@ -101,7 +100,7 @@ def evictions_come_once(t):
 @suite.test
 def the_subscribers_node_chooses_the_classes(t):
     with placed(t, 3, 2, *DURABLE, '--cluster-grace-ms', 600000) as cluster:
-        cluster.call(1, 'CONFIG', 'SET', 'cluster-keyspace-events', 'yes', 'notify-keyspace-events', 'Emocs')
+        cluster.call(1, 'CONFIG', 'SET', 'notify-keyspace-events', 'Emocs')
         subscriber, other = subscribe(cluster, 1, '*'), subscribe(cluster, 2, '*')
         for node in cluster.nodes:
             keys = names(b'k%d:' % node)
@@ -117,22 +116,12 @@ def the_subscribers_node_chooses_the_classes(t):
 
 
 @suite.test
-def without_the_directive_each_holder_reports_and_doctor_says_so(t):
-    with Cluster(t, 3, [*QUICK, '--topology', 'partitioned']) as cluster:
-        def is_noticed():
-            return 'partial-events' in repr(cluster.call(1, 'DOCTOR', 'FINDINGS'))
+def the_former_directive_changes_nothing(t):
+    with Cluster(t, 3, [*QUICK, '--topology', 'partitioned', '--cluster-keyspace-events', 'no']) as cluster:
         cluster.settle(copies=2)
-        equal(is_noticed(), False)
         for node in cluster.nodes:
             cluster.call(node, 'CONFIG', 'SET', 'notify-keyspace-events', 'E$')
-        equal(is_noticed(), True)
-        subscribers, keys = {node: subscribe(cluster, node) for node in cluster.nodes}, names(b'k')
-        run(cluster, 1, [*(('SET', key, 1) for key in keys), ('WAIT', 1, 0)])
-        heard = [key for node, c in subscribers.items() for key in texts(c, local_keys(cluster, node))]
-        equal(sorted(heard), sorted(keys * 2))
-        cluster.call(1, 'CONFIG', 'SET', 'cluster-keyspace-events', 'yes')
-        equal(is_noticed(), False)
-        check_hears_all(cluster, subscribe(cluster, 1), subscribers[1])
+        check_hears_all(cluster, *(subscribe(cluster, node) for node in cluster.nodes))
 
 
 @suite.test

@@ -92,7 +92,6 @@ weft
 {{- end -}}
 {{- if eq .Values.mode "partitioned" -}}
   {{- $_ := set $set "cluster-replication-factor" .Values.replicationFactor -}}
-  {{- $_ = set $set "cluster-keyspace-events" "yes" -}}
 {{- end -}}
 {{- if .Values.sentinel.enabled -}}
   {{- $_ := set $set "sentinel-port" 26379 -}}

@@ -11,7 +11,6 @@ configMapGenerator:
   literals:
   - WEFT_APPENDONLY=yes
   - WEFT_CLUSTER_GRACE_MS=300000
-  - WEFT_CLUSTER_KEYSPACE_EVENTS=yes
   - WEFT_CLUSTER_PORT=16379
   - WEFT_CLUSTER_REPLICATION_FACTOR=2
   - WEFT_CLUSTER_SEEDS=weft-1.weft-pods:16379,weft-2.weft-pods:16379,weft-3.weft-pods:16379

@@ -67,7 +67,7 @@ static void route_event(struct store_env *env, const struct keyspace_event *even
     uint64_t listeners = atomic_load(&shared->fed) | (has_sources ? self : 0);
     if (listeners && !(event->class & EVENTS_UNREPLICATED))
         listeners &= atomic_load(&shared->listeners[partition_of_key(event->key)]);
-    listeners &= ~atomic_load(&shared->repaired);
+    listeners &= ~atomic_load(&shared->repaired) | self;
     if (MUTANT(events_from_every_holder)) listeners = atomic_load(&shared->fed) | self;
     if (!has_sources || listeners & self) notify_publish(env, event);
     for (uint64_t left = listeners & ~self; left; left &= left - 1) {
@@ -174,8 +174,7 @@ static void configure(struct shard *shard)
     env->event_classes = notify_classes(config) | own_state(shard)->fed_classes;
     atomic_store(&shared->shard_classes[shard_index(shard)], env->event_classes);
     /* A Redis Cluster client subscribes on each primary. */
-    const bool is_on = config->cluster_keyspace_events && !config->cluster_enabled;
-    const uint32_t classes = is_on ? notify_classes(config) : 0;
+    const uint32_t classes = config->cluster_enabled ? 0 : notify_classes(config);
     if (shard_index(shard) == 0 && atomic_exchange(&shared->classes, classes) != classes)
         peers_state(shard)->lane->wakes = true;
 }
