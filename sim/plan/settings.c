@@ -247,6 +247,7 @@ static void drop_refused(struct settings *settings, const struct plan_options *o
 static void drop_idle(struct settings *s)
 {
     if (!s->home) s->patterns = s->locks = s->reads = s->ballast_kb = 0;
+    if (s->home != HOME_ALL) s->definitions = 0;
     if (!s->cluster || s->home == HOME_ALL) s->ledger = s->settled = 0;
     if (s->flushes || s->cold) s->settled = 0;
     if (!s->ledger) s->hot = 0;

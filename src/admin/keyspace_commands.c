@@ -3,6 +3,7 @@
  * test/blackbox/commands/server_commands_test.py. */
 #include "replication/primary/followers.h"
 #include "shard/control.h"
+#include "shard/home_access.h"
 #include "shard/script/libraries.h"
 #include "shard/tracking/tracking.h"
 #include "persist/shard/persist.h"
@@ -38,8 +39,9 @@ static void flush(struct command_context *ctx, struct slice name, unsigned first
         count_flushed(ctx, (uint8_t)db);
         is_empty = is_empty && !command_count_keys(ctx, (uint8_t)db);
     }
+    const bool may_drop_indexes = ctx->uses_home || ctx->obeys || !home_owns_definitions(ctx->home_keys);
     /* Without memory for the tombstones the indexes stay, and are empty. */
-    if (first == 0 && ctx->shard) libraries_delete_definitions(ctx->shard);
+    if (first == 0 && ctx->shard && may_drop_indexes) libraries_delete_definitions(ctx->shard);
     followers_begin_all(ctx->shard);
     tracking_begin_flush(ctx->shard);
     KEYSPACE_EACH(partition, ctx->partitions)

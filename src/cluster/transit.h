@@ -38,6 +38,7 @@ struct transit_batch {
 struct transit_sources {
     struct inbox inbox;             /* to shard 0 */
     _Atomic int64_t unmerged_bytes; /* requests wait while there are any */
+    _Atomic uint64_t epoch;         /* of the WAL, with which those that are merged are durable */
     _Atomic bool is_behind;         /* some are still to be sent */
     _Atomic uint32_t new_links;
     _Atomic uint32_t served_links; /* `new_links` when shard 0 last sent */

@@ -63,7 +63,9 @@ enum loader_pace loader_flush(struct loader *loader, bool removes_keys)
         for (unsigned db = 0; db < partition->databases; db++) mutate_flush(partition, (uint8_t)db);
     }
     tracking_end_flush(shard);
-    const bool has_memory = libraries_delete_all(shard);
+    const bool has_memory = home_has_everything(shard_context(shard)->home_keys)
+                                ? peers_sources_reset(shard)
+                                : libraries_delete_all(shard);
     loader_unlock(loader, NULL);
     return has_memory ? LOADER_DONE : loader_fail(loader, "out of memory");
 }
@@ -120,7 +122,7 @@ static enum loader_pace apply(struct loader *loader)
 
 /* ---- the end ---- */
 
-/* The second substep: a round trip to the linked members, as after FUNCTION LOAD. */
+/* The second substep: a round trip to the members, as after FUNCTION LOAD. */
 static bool members_have_answered(struct loader *loader)
 {
     if (!shard_node(loader->shard)->cluster) return true;
@@ -132,7 +134,8 @@ static bool members_have_answered(struct loader *loader)
         loader->round_us = round.began_us;
         loader->substep++;
     }
-    return syncs_is_over(forward, (struct forward_round){loader->round, loader->round_us}, 0);
+    return syncs_are_stored(forward, loader->round) &&
+           syncs_is_over(forward, (struct forward_round){loader->round, loader->round_us}, 0);
 }
 
 static enum loader_pace sync_data(struct loader *loader)

@@ -2,7 +2,7 @@
 #include "load/loader.h"
 
 #include "base/mutant.h"
-#include "cluster/home/shard/service.h"
+#include "cluster/forward/internal.h"
 #include "persist/shard/persist.h"
 #include "shard/backpressure.h"
 #include "shard/control.h"
@@ -14,7 +14,8 @@ static const char *find_back_pressure(const struct shard *shard)
     const struct cluster *cluster = shard_node(shard)->cluster;
     if (shard_is_paused(shard)) return "the end of CLIENT PAUSE";
     if (persist_is_behind(shard)) return "the disk";
-    if (cluster && atomic_load(&cluster->home.is_congested)) return "a majority of the voters";
+    if (cluster && (atomic_load(&cluster->home.is_congested) || code_lacks_definitions(forward_state(shard))))
+        return "a majority of the voters";
     return backpressure_stops_writes(shard) ? "the backlog of writes" : NULL;
 }
 

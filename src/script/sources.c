@@ -143,7 +143,7 @@ static void bury(struct script_sources *sources, struct script_source *entry, ui
     entry->name.ptr = entry->text;
     entry->code = (struct slice){entry->text + name_len, 0};
     entry->is_tombstone = entry->has_replaced = true;
-    entry->is_from_peer = false;
+    entry->may_repeat = 0;
     insert(sources, entry, stamp);
 }
 
@@ -167,12 +167,16 @@ bool script_sources_delete(struct script_sources *sources, struct slice name, in
     return true;
 }
 
-bool script_sources_repeat_deletion(struct script_sources *sources, struct slice name)
+struct script_source *script_sources_find_tombstone(struct script_sources *sources, struct slice name)
 {
-    struct script_source *tombstone = find(&sources->tombstones, name);
-    if (!tombstone || !tombstone->is_from_peer) return false;
-    tombstone->is_from_peer = false;
-    return true;
+    return find(&sources->tombstones, name);
+}
+
+void script_sources_raise_above(struct script_sources *sources, uint64_t stamp)
+{
+    struct script_source **entries = sources->live.entries;
+    for (size_t i = 0; i < sources->live.count; i++)
+        if (entries[i]->stamp <= stamp) insert(sources, take_out(sources, entries[i]), stamp + 1);
 }
 
 bool script_sources_delete_older(struct script_sources *sources, int64_t now_us)
@@ -214,7 +218,7 @@ bool script_sources_merge(struct script_sources *sources, const struct script_so
         reserve(table_of(sources, entry), 1) ? script_source_create(entry->name, entry->code) : NULL;
     if (!copy) return false;
     copy->is_tombstone = entry->is_tombstone;
-    copy->is_from_peer = entry->is_from_peer;
+    copy->may_repeat = entry->may_repeat;
     if (entry->is_tombstone && !entry->name.len) {
         drop_up_to(sources, &sources->live, entry->stamp);
         drop_up_to(sources, &sources->tombstones, entry->stamp);

@@ -6,8 +6,8 @@
  * tombstone with an empty name deletes every older entry.
  *
  * Entries never change, and their ids rise in the order in which they came. So whatever is derived from them
- * can be brought up to date later. Any thread may read `version`. Reading the rest needs one partition, and
- * a change needs all. Tests: test/unit/script/script_sources_test.c. */
+ * can be brought up to date later. Any thread may read `version` and `newest_stamp`. Reading the rest needs
+ * one partition, and a change needs all. Tests: test/unit/script/script_sources_test.c. */
 #ifndef WEFT_SCRIPT_SOURCES_H
 #define WEFT_SCRIPT_SOURCES_H
 
@@ -24,8 +24,8 @@ struct script_source {
     uint64_t id;    /* 0 until it is put */
     uint64_t stamp; /* microseconds since 1970, or a little more */
     struct script_source *older, *newer;
+    uint64_t may_repeat; /* nodes whose clients have not sent this change here; bit 0 is this node */
     bool is_tombstone;
-    bool is_from_peer;       /* it has come by a link, and no client has repeated the change here */
     bool has_replaced;       /* there was code under this name just before */
     struct slice name, code; /* in `text` */
     char text[];
@@ -41,7 +41,8 @@ struct script_sources {
     struct script_source *oldest, *newest; /* by id */
     size_t bytes;                          /* of the live entries */
     uint64_t last_id;
-    uint64_t newest_stamp, trimmed_stamp;
+    uint64_t trimmed_stamp;
+    _Atomic uint64_t newest_stamp;
     _Atomic uint64_t version; /* rises with every change */
 };
 
@@ -78,11 +79,12 @@ bool script_sources_delete(struct script_sources *sources, struct slice name, in
 /* Deletes all that is older, also what is not known here yet. */
 bool script_sources_delete_older(struct script_sources *sources, int64_t now_us);
 
-/* Copies the name, code, stamp, `is_tombstone` and `is_from_peer` of `entry`, unless something newer is
+/* Copies the name, code, stamp, `is_tombstone` and `may_repeat` of `entry`, unless something newer is
  * there. False: no memory. */
 bool script_sources_merge(struct script_sources *sources, const struct script_source *entry);
-/* True, once: the name has a tombstone that `is_from_peer`. */
-bool script_sources_repeat_deletion(struct script_sources *sources, struct slice name);
+struct script_source *script_sources_find_tombstone(struct script_sources *sources, struct slice name);
+/* Gives the live entries that a floor with this stamp would delete the next stamp. */
+void script_sources_raise_above(struct script_sources *sources, uint64_t stamp);
 /* The stamp of the last script_sources_delete_older(), here or elsewhere; or 0. */
 uint64_t script_sources_floor(const struct script_sources *sources);
 

@@ -10,11 +10,12 @@
 
 /* In the order in which they are judged. */
 enum hold_kind {
-    HOLD_FORWARDED,       /* other nodes owe replies, which belong behind `index` bytes. It has no judge */
-    HOLD_COMMIT,          /* an entry of the home log is committed. Term 0: none */
-    HOLD_REPLICA_COMMIT,  /* ... and a follower knows it. The term is the generation of its copy */
-    HOLD_PEERS,           /* other nodes know the client's scripts and subscriptions. It has no value */
-    HOLD_SNAPSHOT,        /* a snapshot has ended */
+    HOLD_FORWARDED,      /* other nodes owe replies, which belong behind `index` bytes. It has no judge */
+    HOLD_COMMIT,         /* an entry of the home log is committed. Term 0: none */
+    HOLD_REPLICA_COMMIT, /* ... and a follower knows it. The term is the generation of its copy */
+    HOLD_DEFINITIONS,    /* a majority has stored the indexes and functions, by this round and in this term */
+    HOLD_PEERS,          /* other nodes know the client's scripts and subscriptions. It has no value */
+    HOLD_SNAPSHOT,       /* a snapshot has ended */
     HOLD_NEEDED_SNAPSHOT, /* ... and has succeeded */
     HOLD_SYNC,            /* an epoch of the WAL is synced */
     HOLD_FLUSH,           /* ... or written. 0: the newest one, when the hold is first judged */

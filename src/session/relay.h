@@ -54,6 +54,7 @@ struct session_relay {
      * them. */
     const _Atomic bool *is_silent;
     uint64_t replica_generation; /* its command reads this one of the node's copy; 0: it does not */
+    uint8_t entry_node;          /* SESSION_PROXY: the node of its client; 0: this one */
     bool is_part;                /* SESSION_PROXY: its command is one holder's part of another node's */
     bool is_restarted;           /* by wait_restart() */
     bool is_blocked;             /* its parked command blocks on the other node */
@@ -66,6 +67,11 @@ static inline const struct relay_answers *relay_answers(const struct session *se
 {
     static const struct relay_answers none;
     return session->relay ? &session->relay->answers : &none;
+}
+
+static inline uint64_t relay_entry_bit(const struct session *session)
+{
+    return UINT64_C(1) << (session && session->relay ? session->relay->entry_node : 0);
 }
 
 static inline void relay_forget_answers(struct session_relay *relay)

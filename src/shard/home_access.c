@@ -38,14 +38,15 @@ unsigned home_use_of_call(const struct home_keys *keys, const struct command *co
     case COMMAND_ROUTE_KEY: return command->key_first < argc ? use_of_key(keys, argv[command->key_first]) : 0;
     case COMMAND_ROUTE_KEYS: return use_of_keys(keys, command, argv, argc);
     case COMMAND_ROUTE_SCRIPT:
-        return use_of_keys(keys, command, argv, argc) | (keys->has_all ? HOME_NAMED : 0);
+        return use_of_keys(keys, command, argv, argc) | (keys->has_all ? HOME_NAMED | HOME_CALLS : 0);
     case COMMAND_ROUTE_CHANNEL: return HOME_PUBLISHES;
     case COMMAND_ROUTE_SCAN: return HOME_LISTED | HOME_ORDINARY;
     case COMMAND_ROUTE_ALL:
-        if (home_is_about_code(command)) return home_has_everything(keys) ? HOME_CODE : 0;
-        if (!command_spans_keyspace(command, argv, argc)) return 0;
+        const unsigned defines = home_changes_definitions(keys, command) ? HOME_CODE | HOME_NAMED : 0;
+        if (home_is_about_code(command) && home_has_everything(keys)) return HOME_CODE | defines;
+        if (!command_spans_keyspace(command, argv, argc)) return defines;
         if (!(command->flags & COMMAND_WRITE)) return HOME_LISTED | HOME_ORDINARY;
-        return HOME_FLUSHED | HOME_ORDINARY | (keys->has_moving ? HOME_MOVING : 0);
+        return HOME_FLUSHED | HOME_ORDINARY | (keys->has_moving ? HOME_MOVING : 0) | defines;
     case COMMAND_ROUTE_SCATTER:
         return command->container && strcmp(command->container->name, "load") == 0 ? HOME_LOADS : 0;
     default:
@@ -134,7 +135,7 @@ bool home_has_index(const struct shard *shard, const struct home_keys *keys, con
 bool home_has_all_of(const struct shard *shard, const struct home_keys *keys, const struct command *command,
                      const struct slice *argv)
 {
-    return keys && command_lists_keys(command) &&
+    return keys && (command_lists_keys(command) || command->categories & COMMAND_CATEGORY_SEARCH) &&
            (home_has_everything(keys) || home_has_index(shard, keys, command, argv));
 }
 

@@ -6,6 +6,7 @@
 #ifndef WEFT_SHARD_HOME_ACCESS_H
 #define WEFT_SHARD_HOME_ACCESS_H
 
+#include "base/mutant.h"
 #include "session/session.h"
 #include "shard/shard.h"
 
@@ -16,12 +17,14 @@ enum home_use {
     HOME_LISTED = 1 << 3,     /* it lists or counts keys, for which a current replica will do */
     HOME_ORDINARY = 1 << 4,   /* it may use other keys */
     HOME_KILLS = 1 << 5,      /* it ends a script, which may be running at the home */
-    HOME_CODE = 1 << 6,       /* it reads or changes the scripts or functions, and all keys are home keys */
+    HOME_CODE = 1 << 6,       /* SCRIPT, FUNCTION or a change of an index; all keys are home keys */
     HOME_PUBLISHES = 1 << 7,  /* PUBLISH or SPUBLISH */
     HOME_SUBSCRIBES = 1 << 8, /* it changes subscriptions, and all keys are home keys */
     HOME_LOADS = 1 << 9,      /* LOAD, which the home runs */
+    HOME_CALLS = 1 << 10,     /* it runs a script or function, and all keys are home keys */
 };
-#define HOME_NEEDED (HOME_NAMED | HOME_MOVING | HOME_FLUSHED)
+#define HOME_NEEDED           (HOME_NAMED | HOME_MOVING | HOME_FLUSHED)
+#define HOME_USES_DEFINITIONS (HOME_CODE | HOME_CALLS | HOME_FLUSHED | HOME_LISTED)
 
 #define HOME_CANNOT_COMMIT                                                                                   \
     "CLUSTERDOWN The home cannot commit, as too many voters are down, hang or cannot write to disk. The "    \
@@ -31,6 +34,20 @@ enum home_use {
 static inline bool home_is_about_code(const struct command *command)
 {
     return command->route == COMMAND_ROUTE_ALL && command->categories & COMMAND_CATEGORY_SCRIPTING;
+}
+
+/* May only the home change indexes and functions? `keys` may be NULL. */
+static inline bool home_owns_definitions(const struct home_keys *keys)
+{
+    if (MUTANT(definitions_change_anywhere)) return false;
+    return keys && keys->has_all;
+}
+
+/* Is the command such a change? */
+static inline bool home_changes_definitions(const struct home_keys *keys, const struct command *command)
+{
+    return command->categories & (COMMAND_CATEGORY_SCRIPTING | COMMAND_CATEGORY_SEARCH) &&
+           command->flags & COMMAND_WRITE && home_owns_definitions(keys);
 }
 
 /* No key is ordinary, or about to be. `keys` may be NULL. */
@@ -53,7 +70,7 @@ enum home_extent home_extent_of_prefix(const struct home_keys *keys, struct slic
 /* Is it a query of an index that can have only home keys? */
 bool home_has_index(const struct shard *shard, const struct home_keys *keys, const struct command *command,
                     const struct slice *argv);
-/* Is it a listing or a query that can meet only home keys, and so needs no partition? `keys` may be NULL. */
+/* Is it a listing or a search command that can meet only home keys, and so needs no partition? `keys` may be NULL. */
 bool home_has_all_of(const struct shard *shard, const struct home_keys *keys, const struct command *command,
                      const struct slice *argv);
 /* For a command with HOME_LISTED or HOME_FLUSHED. True: it is limited to an index without home keys. */

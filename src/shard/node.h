@@ -195,6 +195,9 @@ struct node_functions {
     _Atomic uint64_t library_count, function_count;
     _Atomic uint64_t library_bytes, engine_bytes;
     uint64_t last_copy_id; /* script/function_copy.h */
+    /* cluster/forward/code.c: */
+    _Atomic uint64_t inherited_term; /* in which this node, as the home, has merged a majority's sources */
+    _Atomic int64_t term_stamp;      /* takes the place of the clock; or 0 */
 };
 
 /* What others know of the search indexes (search/shard/service.h). */

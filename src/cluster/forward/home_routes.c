@@ -6,8 +6,8 @@
 #include "shard/take.h"
 
 /* What the home decides for all clients if it has all keys. A Redis Cluster client sends these commands to
- * each node, and a proxy's share of a listing is for its own node. SCRIPT and FUNCTION also work without a
- * home. */
+ * each node, and a proxy's share of a listing is for its own node. SCRIPT and the reads of FUNCTION also
+ * work without a home. */
 static bool belongs_to_home(const struct forward_shard *own, const struct session *session, unsigned use)
 {
     if (!home_has_everything(own->home_keys) || session->spares_home || peers_redirects(session))
@@ -65,6 +65,7 @@ bool home_routes_is_local(const struct forward_shard *own, unsigned use)
 {
     if (!(use & (HOME_NEEDED | HOME_LISTED))) return !home_routes_sends_keyless(own, use);
     if (own->home != own->self) return false;
+    if (use & HOME_USES_DEFINITIONS && code_lacks_definitions(own)) return false;
     return !(use & HOME_NEEDED) || (!(use & HOME_MOVING) && !home_routes_is_congested(own) &&
                                     !home_routes_cannot_commit(own) && !own->inheritance.number);
 }
@@ -104,6 +105,7 @@ void home_routes_begin(struct forward_shard *own)
         follow_home(own, home);
     shard_context(own->shard)->hides_home = listing_hides_home(own);
     messages_follow_home(own);
+    if (own->lane == 0) code_inherit(own);
 }
 
 static bool has_moved(const struct forward_shard *own, const struct session *session)

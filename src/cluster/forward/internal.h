@@ -205,6 +205,8 @@ struct forward_sync {
     uint64_t answered;       /* ... that it has answered, */
     struct watermark commit; /* ... and with what */
     uint64_t subscribers_version;
+    uint64_t stored;     /* the last round in which it had stored its definitions, and sent them */
+    int64_t answered_us; /* monotonic */
 };
 
 /* ---- the holder ---- */
@@ -360,6 +362,10 @@ struct forward_shard {
     struct letter *held;               /* batches that wait for their causes, the oldest first */
     uint64_t void_links[ORIGIN_NODES]; /* that have closed before the causes of a batch came */
     struct forward_round inheritance;  /* a new home waits for the causes of its keys */
+    struct forward_definitions {       /* lane 0: a new home merges those of a majority */
+        uint64_t term, version, round; /* the first two as of the round's start */
+        int64_t stamp;                 /* of the last term in which it has finished */
+    } definitions;
     struct forward_user {
         struct buffer rules;
         struct acl_user *user;
@@ -561,6 +567,8 @@ bool syncs_has_answered(struct forward_shard *own, unsigned node, struct forward
 /* All nodes that can be asked have answered. A slow one is not waited for beyond forward_answer_us(), unless
  * it is among `needed`, or it takes that one for a majority of the voters. */
 bool syncs_is_over(struct forward_shard *own, struct forward_round round, uint64_t needed);
+/* A majority of the voters has stored the definitions that this node had before the round, and sent its own. */
+bool syncs_are_stored(struct forward_shard *own, uint64_t number);
 void syncs_ask_again(struct forward_shard *own, unsigned node); /* unless an answer is on its way */
 void syncs_send(struct forward_shard *own);                     /* at the end of an iteration */
 void syncs_answer(struct forward_shard *own, const struct forward_source *source);
@@ -601,6 +609,9 @@ bool searches_need_home(const struct forward_shard *own, const struct session *s
 /* ---- code.c ---- */
 void code_changed(struct shard *shard, enum source_kind kind, uint64_t id);
 bool code_is_shared(struct forward_shard *own, struct forward_client *client); /* its last change */
+hold_judge code_judge;
+void code_inherit(struct forward_shard *own);                 /* on lane 0, in each iteration */
+bool code_lacks_definitions(const struct forward_shard *own); /* it is the home, and may lack answered ones */
 /* May the session's EVALSHA go to this node without the text of its script? */
 bool code_is_known_to(const struct forward_shard *own, const struct session *session, unsigned node);
 

@@ -31,7 +31,8 @@ bool plan_uses_keys(const struct session *session, const struct forward_call *ca
 {
     const struct command *command = call->command;
     if (session->in_multi) return command->flags & COMMAND_RUNS_QUEUE && !session->multi.dirty;
-    return plan_has_keys(call) || (command->route == COMMAND_ROUTE_CHANNEL && session->messages.need_log);
+    return plan_has_keys(call) || (command->route == COMMAND_ROUTE_CHANNEL && session->messages.need_log) ||
+           home_changes_definitions(shard_context(session->shard)->home_keys, command);
 }
 
 /* Watched keys are read where they are watched: a lagging replica would hide a change from both. */
@@ -268,7 +269,7 @@ void plan_make(const struct forward_shard *own, const struct forward_client *cli
         plan->problem = own->home ? PLAN_MOVING : PLAN_NO_HOME;
     } else if (plan->home_use & HOME_NAMED &&
                (command->route == COMMAND_ROUTE_KEY || command->route == COMMAND_ROUTE_CHANNEL ||
-                command_lists_keys(command))) {
+                command_lists_keys(command) || home_changes_definitions(own->home_keys, command))) {
         plan->kind = PLAN_WHOLE;
         plan->node = own->home;
         plan->nodes = forward_bit(own->home);

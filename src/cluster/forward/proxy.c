@@ -252,6 +252,7 @@ static void begin_request(const struct forward_shard *own, struct forward_client
         client->proxy.doubt = syncs_begin(own);
     client->relay.timeout_us = request->timeout_us;
     client->relay.is_restarted = true;
+    client->relay.entry_node = source->node != own->self ? (uint8_t)source->node : 0;
     client->relay.is_silent = source->node != own->self ? &own->transit->is_silent[source->node] : NULL;
     if (client->write_count || client->session->told) memset(client->writers, 0, sizeof client->writers);
     client->write_count = client->dots.count = 0; /* the entry node keeps them */

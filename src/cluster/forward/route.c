@@ -240,7 +240,7 @@ static bool awaits_probe(struct forward_shard *own, struct forward_client *clien
     return false;
 }
 
-/* Every node stores the functions that the home loads. */
+/* Every node stores the functions and indexes that the home defines. */
 static bool writes_here_too(const struct forward_shard *own, const struct forward_plan *plan)
 {
     if (!plan->hole.writes) return false;
@@ -348,10 +348,12 @@ static enum service_forward check_home(struct forward_shard *own, struct forward
     const char *refusal = UNLIKELY(home_routes_cannot_commit(own)) ? home_routes_refusal(own, call) : NULL;
     if (refusal)
         return client->window ? await_window(client->session) : reject(own, client->session, call, refusal);
-    if (!home_routes_is_congested(own) && !own->inheritance.number) return SERVICE_RUNS_HERE;
+    const bool inherits =
+        own->inheritance.number || (use & HOME_USES_DEFINITIONS && code_lacks_definitions(own));
+    if (!home_routes_is_congested(own) && !inherits) return SERVICE_RUNS_HERE;
     if (client->window) return await_window(client->session);
-    if (own->inheritance.number)
-        return lack_holder(own, client, call, "is the new home, but may lack the causes of its keys");
+    if (inherits)
+        return lack_holder(own, client, call, "is the new home, but may lack writes of the other voters");
     return forward_retry(own, client->session, SESSION_WAITS_LINK);
 }
 

@@ -318,7 +318,9 @@ static int64_t buffered_bytes(const struct node *node)
 
 const struct service forwarding_service = {
     .state_bytes = sizeof(struct forward_shard),
-    .judges = {[HOLD_REPLICA_COMMIT] = replica_reads_judge, [HOLD_PEERS] = judge_peers},
+    .judges = {[HOLD_REPLICA_COMMIT] = replica_reads_judge,
+               [HOLD_DEFINITIONS] = code_judge,
+               [HOLD_PEERS] = judge_peers},
     .start = start,
     .stop = stop,
     .buffered_bytes = buffered_bytes,

@@ -1,6 +1,7 @@
 /* Round trips that need no proxy. An answer to REQUEST_SYNC shows five things:
  *
  *  - The node has merged the scripts and functions that this one had before (shard/sources.c; for code.c).
+ *    Unless it says IS_NOT_STORED, they are also stored, and it has sent its own ahead of the answer.
  *  - If it is the home, how much it had committed when the request came (for listing.c).
  *  - Under causal order, this node has all that the other had shown by then (for causes.c).
  *  - Which messages it has delivered, and which of this node's subscriptions it knows (for messages.c).
@@ -10,6 +11,9 @@
  * at most one request to a node in an iteration, however many clients wait, and a client may change its
  * shard. */
 #include "cluster/forward/internal.h"
+
+/* In place of the commit's index, from a node that is not the home. Release 0.5.0 sends 0, and ignores it. */
+constexpr uint64_t IS_NOT_STORED = 1;
 
 struct forward_round syncs_begin(const struct forward_shard *own)
 {
@@ -28,6 +32,11 @@ bool syncs_has_answered(struct forward_shard *own, unsigned node, struct forward
     return false;
 }
 
+static bool is_majority(uint64_t nodes, uint64_t voters)
+{
+    return 2 * __builtin_popcountll(nodes & voters) > __builtin_popcountll(voters);
+}
+
 bool syncs_is_over(struct forward_shard *own, struct forward_round round, uint64_t needed)
 {
     const uint64_t voters = own->home ? atomic_load(&own->cluster->home.voters) : 0;
@@ -43,8 +52,26 @@ bool syncs_is_over(struct forward_shard *own, struct forward_round round, uint64
         awaited |= forward_bit(node);
         if (waited_us < forward_answer_us(own, node)) needed |= forward_bit(node);
     }
-    if (2 * __builtin_popcountll(answered & voters) <= __builtin_popcountll(voters)) needed |= voters;
+    if (!is_majority(answered, voters)) needed |= voters;
     return !(awaited & needed);
+}
+
+bool syncs_are_stored(struct forward_shard *own, uint64_t number)
+{
+    const uint64_t voters = atomic_load(&own->cluster->home.voters);
+    uint64_t stored = peers_sources_are_stored(own->shard) ? forward_bit(own->self) : 0;
+    for (uint64_t left = voters & ~forward_bit(own->self); left; left &= left - 1) {
+        const unsigned node = forward_first(left);
+        const struct forward_sync *sync = &own->syncs[node];
+        if (sync->stored >= number)
+            stored |= forward_bit(node);
+        else if (forward_can_ask(own, node) &&
+                 syncs_has_answered(own, node, (struct forward_round){.number = number}) &&
+                 shard_monotonic_us(own->shard) >= sync->answered_us + FORWARD_SOON_US)
+            syncs_ask_again(own, node);
+    }
+    forward_retry_in(own, FORWARD_SOON_US);
+    return stored & forward_bit(own->self) && is_majority(stored, voters);
 }
 
 void syncs_ask_again(struct forward_shard *own, unsigned node)
@@ -72,7 +99,8 @@ void syncs_send(struct forward_shard *own)
 
 void syncs_answer(struct forward_shard *own, const struct forward_source *source)
 {
-    const struct watermark commit = home_newest_commit(own->shard);
+    struct watermark commit = home_newest_commit(own->shard);
+    if (!commit.term && !peers_sources_are_stored(own->shard)) commit.index = IS_NOT_STORED;
     struct buffer *out = batch_add(own, LINK_REPLIES, source, REPLY_SYNC);
     if (!out) return;
     write_word(out, commit.term);
@@ -92,6 +120,8 @@ void syncs_take_answer(struct forward_shard *own, const struct forward_source *s
     reader_require(reader, !commit.term || home_of_term(commit.term) == source->node);
     if (reader->failed || source->id <= sync->answered) return;
     sync->answered = source->id;
+    sync->answered_us = shard_monotonic_us(own->shard);
+    if (!commit.term && commit.index != IS_NOT_STORED) sync->stored = source->id;
     sync->commit = commit;
     sync->subscribers_version = subscribers_version;
     /* If two shards race, the lower index may stay. That only costs another round. */

@@ -232,6 +232,10 @@ bool peers_send_sources(struct shard *shard, const struct sources_route *route,
 void peers_sources_changed(struct shard *shard, enum source_kind kind, uint64_t id);
 /* Has each link been given all of them? A request that is sent next is then run after they are merged. */
 bool peers_sources_are_sent(const struct shard *shard);
+/* ... and does this node count as a copy of the libraries, as it would for an entry of the home log? */
+bool peers_sources_are_stored(const struct shard *shard);
+/* The home deletes all libraries, also on absent members. All partitions are held. False: no memory. */
+bool peers_sources_reset(struct shard *shard);
 void peers_sources_run(struct shard *shard); /* on shard 0, after its visits */
 
 /* ---- stream/shard/wait.c ---- */

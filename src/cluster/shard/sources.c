@@ -12,12 +12,14 @@
 #include "cluster/shard/peers.h"
 
 #include "persist/shard/load.h"
+#include "persist/shard/persist.h"
 #include "script/source_record.h"
 #include "shard/script/libraries.h"
 #include "shard/take.h"
 
 #define MESSAGE_BYTES (1U << 20) /* or more, for one large entry */
 #define RETRY_US      1000
+#define GROUP_TAGS    (1U << HOME_GROUP_RANDOM_BITS)
 
 /* ---- sending ---- */
 
@@ -84,6 +86,29 @@ void peers_sources_changed(struct shard *shard, enum source_kind kind, uint64_t 
     atomic_store(&cluster->transit.sources.served_links, new_links);
 }
 
+/* ---- floors: a load deletes all older libraries. The stamp's low bits name the group of its voters ---- */
+
+bool peers_sources_reset(struct shard *shard)
+{
+    struct script_sources *sources = libraries_sources(shard_node(shard), SOURCE_LIBRARY);
+    const uint64_t id = sources->last_id;
+    const uint64_t now_us = (uint64_t)libraries_now_us(shard);
+    const uint64_t newest = now_us > sources->newest_stamp ? now_us : sources->newest_stamp;
+    const uint64_t tag = shard_node(shard)->cluster->home.store->mark.group % GROUP_TAGS;
+    if (!script_sources_delete_older(sources, (int64_t)((newest / GROUP_TAGS + 1) * GROUP_TAGS + tag)))
+        return false;
+    libraries_changed(shard, SOURCE_LIBRARY, id);
+    return true;
+}
+
+/* When two clusters merge, the load of one must not delete the other's libraries. */
+static bool is_foreign_floor(struct shard *shard, const struct script_source *entry)
+{
+    const uint64_t group = shard_node(shard)->cluster->home.store->mark.group;
+    if (entry->name.len) return false;
+    return group ? entry->stamp % GROUP_TAGS != group % GROUP_TAGS : !shard_context(shard)->home_keys;
+}
+
 /* ---- receiving: shard 0 ---- */
 
 /* False: it is malformed, or memory is short. */
@@ -98,8 +123,11 @@ static bool merge_message(struct shard *shard, const struct transit_batch *batch
     while (at < batch->len) {
         struct script_source entry;
         const size_t len = source_record_decode(batch->message + at, batch->len - at, &entry);
-        entry.is_from_peer = true;
-        if (!len || !script_sources_merge(sources, &entry)) break;
+        if (!len) break;
+        entry.may_repeat = UINT64_MAX;
+        if (kind == SOURCE_LIBRARY && is_foreign_floor(shard, &entry))
+            script_sources_raise_above(sources, entry.stamp);
+        if (!script_sources_merge(sources, &entry)) break;
         at += len;
     }
     if (kind == SOURCE_SCRIPT) scripts_take_shared(shard, id, floor);
@@ -107,18 +135,26 @@ static bool merge_message(struct shard *shard, const struct transit_batch *batch
     return at == batch->len;
 }
 
-static void merge_all(struct shard *shard)
+/* Returns their bytes. */
+static int64_t merge_all(struct shard *shard)
 {
+    int64_t bytes = 0;
     struct transit *transit = &shard_node(shard)->cluster->transit;
     for (struct letter *letter = inbox_take(&transit->sources.inbox), *next; letter; letter = next) {
         struct transit_batch *batch = OWNER_OF(letter, struct transit_batch, letter);
         next = letter->next;
         /* The next session brings everything again. */
         if (!merge_message(shard, batch)) atomic_fetch_or(&transit->broken, UINT64_C(1) << batch->node);
-        atomic_fetch_sub(&transit->sources.unmerged_bytes, (int64_t)batch->len);
+        bytes += (int64_t)batch->len;
         transit_batch_free(batch);
         peers_state(shard)->lane->wakes = true;
     }
+    return bytes;
+}
+
+static bool awaits_syncs(const struct cluster *cluster)
+{
+    return atomic_load(&cluster->home.syncing) == HOME_SYNCS_ALWAYS;
 }
 
 bool peers_sources_are_sent(const struct shard *shard)
@@ -131,6 +167,14 @@ bool peers_sources_are_sent(const struct shard *shard)
                              !atomic_load(&libraries_sources(node, SOURCE_SCRIPT)->version));
 }
 
+bool peers_sources_are_stored(const struct shard *shard)
+{
+    const struct cluster *cluster = shard_node(shard)->cluster;
+    return atomic_load(&cluster->home.may_vote) && peers_sources_are_sent(shard) &&
+           (!awaits_syncs(cluster) ||
+            persist_is_durable(shard, atomic_load(&cluster->transit.sources.epoch)));
+}
+
 void peers_sources_run(struct shard *shard)
 {
     struct peers_shard *own = peers_state(shard);
@@ -141,10 +185,16 @@ void peers_sources_run(struct shard *shard)
     const bool has_all = !load_is_under_way(shard_node(shard)) && take_everything(shard);
     if (has_all) {
         take_use(shard, &first);
-        merge_all(shard);
+        const struct script_sources *libraries = libraries_sources(shard_node(shard), SOURCE_LIBRARY);
+        const uint64_t id = libraries->last_id;
+        const int64_t bytes = merge_all(shard);
+        const bool has_news = libraries->last_id != id;
         send_all(shard);
         atomic_store(&transit->sources.served_links, new_links);
         take_leave_everything(shard, &first);
+        if (has_news && awaits_syncs(own->cluster))
+            atomic_store(&transit->sources.epoch, persist_await(shard));
+        atomic_fetch_sub(&transit->sources.unmerged_bytes, bytes); /* last: it lets requests pass */
     }
     const int64_t retry_us = shard_monotonic_us(shard) + RETRY_US;
     if ((!has_all || atomic_load(&transit->sources.is_behind)) && retry_us < own->due_us)

@@ -78,7 +78,7 @@ static bool erase(struct command_context *ctx, const struct definition *definiti
     const bool works =
         !name.failed &&
         script_sources_delete(libraries_sources(shard_node(ctx->shard), SOURCE_LIBRARY),
-                              (struct slice){name.begin, buffer_len(&name)}, shard_now_us(ctx->shard));
+                              (struct slice){name.begin, buffer_len(&name)}, libraries_now_us(ctx->shard));
     buffer_free(&name);
     return works || search_lack_memory(error);
 }

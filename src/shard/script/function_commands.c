@@ -10,6 +10,7 @@
 #include <stdlib.h>
 
 #include "base/glob.h"
+#include "session/relay.h"
 #include "shard/script/libraries.h"
 #include "store/rdb/rdb_file.h"
 
@@ -51,12 +52,18 @@ static bool make_room(struct change *change)
     return true;
 }
 
-/* Redis Cluster's clients send a change to each primary in turn, and replication may be faster than they
- * are. */
-static bool repeats_peer(const struct command_context *ctx, const struct script_source *source)
+/* Redis Cluster's clients send a change to each primary in turn, so it may be here already, by replication or
+ * through another node. It is accepted once from each. `old` is the same change, or NULL. */
+static bool is_repeated(const struct command_context *ctx, const struct script_source *old)
+{
+    return ctx->config->cluster_enabled && old && old->may_repeat & relay_entry_bit(ctx->session);
+}
+
+static const struct script_source *find_equal(const struct command_context *ctx,
+                                              const struct script_source *source)
 {
     const struct script_source *old = script_sources_find(&ctx->shard->node->functions.sources, source->name);
-    return ctx->config->cluster_enabled && old && old->is_from_peer && slice_equal(old->code, source->code);
+    return old && slice_equal(old->code, source->code) ? old : NULL;
 }
 
 /* Marks the library that this one replaces. */
@@ -66,7 +73,8 @@ static bool claim_name(const struct change *change, const struct script_source *
     const struct command_context *ctx = change->ctx;
     struct script_library *old = script_registry_library(change->registry, name);
     if (!old) return true;
-    if (old->id && (change->policy != POLICY_APPEND || ctx->obeys || repeats_peer(ctx, source))) {
+    if (old->id &&
+        (change->policy != POLICY_APPEND || ctx->obeys || is_repeated(ctx, find_equal(ctx, source)))) {
         script_registry_mark_obsolete(change->registry, old);
         return true;
     }
@@ -100,6 +108,8 @@ static bool stage(struct change *change, struct slice code)
         free(source);
         return false;
     }
+    const struct script_source *equal = find_equal(change->ctx, source);
+    source->may_repeat = (equal ? equal->may_repeat : UINT64_MAX) & ~relay_entry_bit(change->ctx->session);
     change->sources[change->count++] = source;
     return true;
 }
@@ -126,7 +136,7 @@ static bool commit(struct change *change)
     struct script_sources *sources = &ctx->shard->node->functions.sources;
     const uint64_t id = sources->last_id;
     if (!script_sources_put(sources, change->sources, change->count, change->policy == POLICY_FLUSH,
-                            shard_now_us(ctx->shard)))
+                            libraries_now_us(ctx->shard)))
         return lack_memory(change);
     libraries_changed(ctx->shard, SOURCE_LIBRARY, id);
     for (size_t i = 0; i < change->count; i++) staged(change, i)->id = change->sources[i]->id;
@@ -237,16 +247,19 @@ static void delete_library(struct change *change)
     struct script_sources *sources = &ctx->shard->node->functions.sources;
     const uint64_t id = sources->last_id;
     if (!source_names_definition(ctx->argv[2]) &&
-        !script_sources_delete(sources, ctx->argv[2], shard_now_us(ctx->shard))) {
+        !script_sources_delete(sources, ctx->argv[2], libraries_now_us(ctx->shard))) {
         lack_memory(change);
         return;
     }
+    struct script_source *tombstone = script_sources_find_tombstone(sources, ctx->argv[2]);
     if (sources->last_id != id) {
+        tombstone->may_repeat = ~relay_entry_bit(ctx->session);
         libraries_changed(ctx->shard, SOURCE_LIBRARY, id);
         script_registry_remove(change->registry, script_registry_library(change->registry, ctx->argv[2]));
         functions_mark_current(ctx->shard);
-    } else if (!ctx->obeys &&
-               !(ctx->config->cluster_enabled && script_sources_repeat_deletion(sources, ctx->argv[2]))) {
+    } else if (is_repeated(ctx, tombstone)) {
+        tombstone->may_repeat &= ~relay_entry_bit(ctx->session);
+    } else if (!ctx->obeys) {
         reply_error(ctx->reply, "ERR Library not found");
         return;
     }

@@ -14,6 +14,12 @@ struct script_sources *libraries_sources(struct node *node, enum source_kind kin
     return kind == SOURCE_LIBRARY ? &node->functions.sources : &node->shared_scripts;
 }
 
+int64_t libraries_now_us(const struct shard *shard)
+{
+    const int64_t stamp = atomic_load(&shard->node->functions.term_stamp);
+    return stamp ? stamp : shard_now_us(shard);
+}
+
 void libraries_changed(struct shard *shard, enum source_kind kind, uint64_t id)
 {
     struct script_sources *sources = libraries_sources(shard->node, kind);
@@ -69,7 +75,7 @@ int libraries_import(struct shard *shard, struct slice code)
     struct script_sources *sources = &shard->node->functions.sources;
     struct script_source *source;
     const int result = create_source(code, &source);
-    if (result != RDB_OK || script_sources_put(sources, &source, 1, false, shard_now_us(shard)))
+    if (result != RDB_OK || script_sources_put(sources, &source, 1, false, libraries_now_us(shard)))
         return result;
     free(source);
     return RDB_NO_MEMORY;
@@ -79,7 +85,7 @@ bool libraries_delete_code(struct shard *shard)
 {
     struct script_sources *sources = &shard->node->functions.sources;
     const uint64_t id = sources->last_id;
-    if (!script_sources_put(sources, NULL, 0, true, shard_now_us(shard))) return false;
+    if (!script_sources_put(sources, NULL, 0, true, libraries_now_us(shard))) return false;
     libraries_changed(shard, SOURCE_LIBRARY, id);
     return true;
 }
@@ -91,7 +97,7 @@ bool libraries_delete_definitions(struct shard *shard)
     const uint64_t id = sources->last_id;
     bool works = true;
     while (works && live->count > script_sources_count_code(sources))
-        works = script_sources_delete(sources, live->entries[live->count - 1]->name, shard_now_us(shard));
+        works = script_sources_delete(sources, live->entries[live->count - 1]->name, libraries_now_us(shard));
     libraries_changed(shard, SOURCE_LIBRARY, id);
     return works;
 }

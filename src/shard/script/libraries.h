@@ -10,6 +10,7 @@
 #include "store/rdb/rdb.h"
 
 struct script_sources *libraries_sources(struct node *node, enum source_kind kind);
+int64_t libraries_now_us(const struct shard *shard); /* the least stamp of a local change */
 /* Announces the entries with an id above `id`, if there are any. */
 void libraries_changed(struct shard *shard, enum source_kind kind, uint64_t id);
 

@@ -192,6 +192,18 @@ def clusters_do_not_merge_after_a_load(t):
 
 
 @suite.test
+def a_load_at_the_home_spares_the_functions_of_a_cluster_that_merges(t):
+    older, loaded = (create(start(t, node, '--cluster-home-keys', '*')) for node in (1, 2))
+    wait_for(lambda: [call(s, 'SET', 'k', 1) for s in (older, loaded)], [b'OK'] * 2)
+    equal(call(older, 'FUNCTION', 'LOAD', loads.library('older')), b'older')
+    loads.load(loaded.conn(), loads.rdb_file(loads.rdb_library('loaded')))
+    wait_for(lambda: meet(loaded, older) and field(older, 'split'), '1')
+    equal(call(older, 'CLUSTER', 'MERGE', field(older, 'other_id')), b'OK')
+    wait_for(lambda: meet(loaded, older) and [s.info('memory')['number_of_libraries'] for s in (older, loaded)],
+             ['2'] * 2)
+
+
+@suite.test
 def an_importer_warns_of_a_silent_seeds_old_disk(t):
     s = start(t, 1, seeds=[servers.free_port()], start=False)
     path = pathlib.Path(s.dir, 'backup.rdb')

@@ -1,5 +1,6 @@
 #!/usr/bin/python3
 """LOAD in a cluster whose keys are all home keys."""
+import contextlib
 import os
 import subprocess
 import sys
@@ -11,6 +12,7 @@ from homes import insist, local_size, others, start_again, wait_home  # noqa: E4
 from loads import (expect_closed, library, load, load_a_part, rdb_file, rdb_library, rdb_strings,  # noqa: E402
                    rests_in, stage, status, upload)
 from queries import fails, wait_info  # noqa: E402
+from resp import ConnectionClosed  # noqa: E402
 from server import PATIENCE_S  # noqa: E402
 
 suite = Suite('load-home', spread=True)
@@ -60,6 +62,24 @@ def a_load_through_a_follower_needs_only_a_majority(t):
         restart_all(cluster)
         expect_small(cluster)
         equal(status(cluster.nodes[absent].conn()), {**done, 'source': ''})
+
+
+@suite.test
+def a_load_removes_the_definitions_that_only_an_absent_node_has(t):
+    with Cluster(t, 3, CONSISTENT) as cluster:
+        home = wait_home(cluster)
+        old = cluster.nodes[home]
+        insist(old, 'FUNCTION', 'LOAD', library('old'))
+        cluster.network.isolate(home)
+        cluster.network.close_cut_links()
+        with old.conn() as c, contextlib.suppress(ConnectionClosed):    # neither is answered
+            c.pipeline([('FUNCTION', 'LOAD', library('stray')), ('FT.CREATE', 'stray', 'SCHEMA', 'n', 'TAG')])
+        end(old, True)
+        cluster.heal(settles=False)
+        load(cluster.nodes[wait_home(cluster, but=home)].conn(), SMALL)
+        old.start()
+        expect_small(cluster)
+        equal([insist(s, 'FT._LIST') for s in cluster.nodes.values()], [[]] * 3)
 
 
 @suite.test

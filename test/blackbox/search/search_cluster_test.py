@@ -127,8 +127,9 @@ def the_home_deletes_in_slices_and_its_successor_finishes(t):
         left = begin_drop(cluster.nodes[home], c, 'i')
         wait_for(lambda: local_size(server), left, 'the slices are replicated')
         cluster.lose(home)
-        equal(c.read()[1].split()[0], b'UNCERTAIN')
+        true(c.at_end(), 'its reply is lost, as that of any write at the home')
         wait_home(cluster, but=home)
+        c = server.conn()
         equal([insist(server, 'FT.DROPINDEX', 'i', 'DD'), c('KEYS *'), c('FT._LIST')], [b'OK', [b'other'], []])
 
 
