@@ -70,7 +70,8 @@ enum home_extent home_extent_of_prefix(const struct home_keys *keys, struct slic
 /* Is it a query of an index that can have only home keys? */
 bool home_has_index(const struct shard *shard, const struct home_keys *keys, const struct command *command,
                     const struct slice *argv);
-/* Is it a listing or a search command that can meet only home keys, and so needs no partition? `keys` may be NULL. */
+/* Is it a listing or a search command that can meet only home keys, and so needs no partition? `keys` may be
+ * NULL. */
 bool home_has_all_of(const struct shard *shard, const struct home_keys *keys, const struct command *command,
                      const struct slice *argv);
 /* For a command with HOME_LISTED or HOME_FLUSHED. True: it is limited to an index without home keys. */
