@@ -24,7 +24,8 @@ The table is a list of rows, one a line, in the order of --help:
                   can write back all that CONFIG GET told it)
     flags         hidden, sensitive, multi, deny-loading, unset-if-empty, start-only, list (a string that a
                   file may give as several words), shared (its value belongs to the cluster), own (of one node:
-                  cluster-shared-settings leaves it alone, like sensitive and tunable ones)
+                  cluster-shared-settings leaves it alone, like sensitive and tunable ones),
+                  paths (a list of file names)
     state         effect | idle | pending (src/config/config.h says what they mean)
     field         the member of struct config; idle rows may have one (for INFO), else they get a slot, as pending do
     reason        idle: ends "no effect here because ..."; pending: the error
@@ -53,7 +54,7 @@ PAGE = os.path.join(ROOT, 'docs/reference/configuration.md')
 KINDS = 'bool int memory memory-or-percent octal enum string special file'.split()
 CHANGES = 'mutable immutable protected fixed'.split()
 STATES = 'effect idle pending'.split()
-FLAGS = 'hidden sensitive multi deny-loading unset-if-empty start-only list shared own'.split()
+FLAGS = 'hidden sensitive multi deny-loading unset-if-empty start-only list shared own paths'.split()
 KEYS = set('name alias valkey group kind default min max values enum words change flags state field reason help '
            'readers tune also'.split())
 # Members of struct config that a special directive fills, for --check.

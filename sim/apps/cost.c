@@ -140,10 +140,7 @@ static void on_step(struct process *process, int actor)
     for (enum work kind = 0; kind < WORK_KINDS; kind++)
         work[kind] += work_done(cost_of(run), kind) - cost_of(run)->at_step[kind];
     if (turn_is_open(process, actor)) return;
-    /* A node that joins late refuses clients, but repairs in slices like one that serves. */
-    const struct cluster *cluster = process->node->cluster;
-    const bool is_bounded =
-        process_serves(process) || (cluster && atomic_load(&cluster->wholeness.joins_late));
+    const bool is_bounded = process_serves(process);
     run->result.counts.checked[ORACLE_COST] += work[WORK_ALL] && is_bounded;
     if (is_bounded && is_too_much(run, work))
         run_fail(run, ORACLE_COST, NULL, "one iteration of node %d visits %" PRIu64 " elements", process->id,
@@ -178,8 +175,8 @@ static void build(struct run *run)
     for (int first = 0; first < ELEMENTS && app_open(&cost->app, process, NULL); first += BATCH) {
         if (!first) create_document(run);
         for (int i = first; i < first + BATCH; i++)
-            app_say(&cost->app, "%s %s %s%" PRIx64 "%s", kind->add, cost->key, kind->before,
-                    element_name(i), kind->after);
+            app_say(&cost->app, "%s %s %s%" PRIx64 "%s", kind->add, cost->key, kind->before, element_name(i),
+                    kind->after);
         app_await(&cost->app);
     }
 }
@@ -194,8 +191,7 @@ static void change(struct run *run)
         app_call(&cost->app, "%s %s %s%" PRIx64 "%s", kind->remove, cost->key, kind->remove_before, name,
                  kind->remove_after);
     else
-        app_call(&cost->app, "%s %s %s%" PRIx64 "%s", kind->add, cost->key, kind->before, name,
-                 kind->after);
+        app_call(&cost->app, "%s %s %s%" PRIx64 "%s", kind->add, cost->key, kind->before, name, kind->after);
 }
 
 static void on_tick(struct run *run)
@@ -280,7 +276,8 @@ static void set_up(struct run *run)
     watch_second(run, "with a change of one element");
     if (run->plan.settings.large == LARGE_EXPIRING) watch_expiry(run);
     const bool is_aimed = run->plan.settings.unlink && run->plan.is_cluster;
-    if ((!is_aimed && draw_one_in(&run->workload, 2)) || !app_open(&cost->app, cost->app.process, NULL)) return;
+    if ((!is_aimed && draw_one_in(&run->workload, 2)) || !app_open(&cost->app, cost->app.process, NULL))
+        return;
     if (is_aimed) run_await(run, COMPARED_MS, is_compared, run);
     app_say(&cost->app, "UNLINK %s", cost->key);
     watch_second(run, "with an UNLINK");

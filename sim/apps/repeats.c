@@ -27,7 +27,8 @@ static const struct type {
     {2, "SADD", "e#", "SREM", "e#", "SCARD"},   {3, "ZADD", "1 e#", "ZREM", "e#", "ZCARD"},
     {4, "HSET", "e# 1", "HDEL", "e#", "HLEN"},
 };
-static const struct type document = {MODULE, "JSON.ARRAPPEND", "$ #", "JSON.DEL", "$[?(@==#)]", "JSON.ARRLEN"};
+static const struct type document = {MODULE,     "JSON.ARRAPPEND", "$ #",
+                                     "JSON.DEL", "$[?(@==#)]",     "JSON.ARRLEN"};
 static const struct type filter = {MODULE, "BF.ADD", "e#", NULL, NULL, "BF.MEXISTS"};
 
 struct repeats {
@@ -74,7 +75,8 @@ static void build_key(struct process *process, int key)
 {
     const struct type *type = type_of(process->run, key);
     if (type == &document) app_demand(process, "JSON.SET r:%d $ []", key);
-    for (int element = 0; element < ELEMENTS; element++) change(process, type->add, key, type->added, element);
+    for (int element = 0; element < ELEMENTS; element++)
+        change(process, type->add, key, type->added, element);
 }
 
 static int count_elements(struct process *process, int key)
@@ -223,50 +225,82 @@ static void write_file(struct process *process)
 static void replace_disk(struct process *process, bool imports, const char *share)
 {
     char *options = repeats_of(process->run)->options[process->index];
-    nemesis_crash(process, IO_SIM_POWER_LOSS, false, 0);
+    if (process->up) nemesis_crash(process, IO_SIM_POWER_LOSS, false, 0);
     sites_wipe(process);
     if (imports) write_file(process);
     snprintf(options, sizeof repeats_of(process->run)->options[0],
              imports ? "--import " FILE_NAME " %s" : "%s", share);
 }
 
-static bool is_serving(const void *process)
+static void expect_no_service(struct run *run, uint64_t nodes, const char *when)
 {
-    return process_serves(process);
+    for (int ms = 0; ms < OUTAGE_MS; ms += LOOK_MS) {
+        run->result.counts.checked[ORACLE_ONCE]++;
+        FOR_RUNNING(process, run) {
+            if (nodes & process_bit(process) && process_serves(process))
+                run_abort(run, ORACLE_ONCE, "node %d serves %s", process->id, when);
+        }
+        run_wait(run, LOOK_MS);
+    }
 }
 
-/* All nodes begin anew, and import the whole file or their shares of it, mostly without contact. */
+struct step {
+    const struct process *process;
+    int number;
+};
+
+static bool has_taken_step(const void *context)
+{
+    const struct step *step = context;
+    if (!step->process->up) return false;
+    const struct cluster *cluster = step->process->node->cluster;
+    return atomic_load(&cluster->identity.stage) + atomic_load(&cluster->adoption.phase) >= step->number;
+}
+
+/* At any step of its founding. Without persistence, an import that starts again would come too late. */
+static void crash_founders(struct run *run)
+{
+    struct prng *prng = &repeats_of(run)->prng;
+    for (int left = draw_between(prng, 0, 3); left; left--) {
+        struct process *process = process_at(run, draw_between(prng, 1, run->plan.nodes));
+        const struct step step = {process, draw_between(prng, 2, FOUNDING_MEMBER + ADOPTION_DONE)};
+        const enum io_sim_crash how = draw_one_in(prng, 2) ? IO_SIM_KILL : IO_SIM_POWER_LOSS;
+        if (run_await(run, OUTAGE_MS, has_taken_step, &step) && process_stores(process))
+            nemesis_crash(process, how, how == IO_SIM_POWER_LOSS, draw_length(prng, OUTAGE_MS));
+    }
+}
+
+/* All nodes begin anew. Some import the whole file, or each a share, of which one may be forgotten at first. */
 static void import_together(struct run *run)
 {
     struct repeats *own = repeats_of(run);
-    const struct settings *s = &run->plan.settings;
-    const bool has_shares = draw_one_in(&own->prng, 4);
-    const bool is_apart = !draw_one_in(&own->prng, 4);
-    struct process *last = NULL;
-    int holders = 0, share = 0;
+    const bool has_shares = draw_one_in(&own->prng, 2);
+    struct process *last = nullptr;
+    char share[48] = "";
+    int holders = 0, count = 0;
     FOR_RUNNING(process, run) holders += !is_witness(process);
     FOR_RUNNING(process, run) {
-        char text[48] = "";
-        if (!is_witness(process)) last = process;
-        if (last == process && has_shares)
-            snprintf(text, sizeof text, "--import-share %d/%d", ++share, holders);
-        replace_disk(process, last == process, text);
-        if (is_apart) isolate(process);
+        const bool imports = !is_witness(process) && (has_shares || count < 2 || draw_one_in(&own->prng, 2));
+        if (imports) last = process;
+        count += imports;
+        if (imports && has_shares) snprintf(share, sizeof share, "--import-share %d/%d", count, holders);
+        replace_disk(process, imports, imports ? share : "");
+    }
+    if (has_shares && holders > 1 && draw_one_in(&own->prng, 2)) {
+        replace_disk(last, false, "");
+        expect_no_service(run, UINT64_MAX, "while a share of the import is missing");
+        replace_disk(last, true, share);
     }
     fill_counts(run);
-    if (is_apart && last) {
-        /* Alone, it has no home, nor the others' shares. */
-        if (run_await(run, OUTAGE_MS, is_serving, last) && s->home != HOME_ALL && !has_shares)
-            remove_some(last);
-        run_wait(run, draw_length(&own->prng, 3000));
-        faults_play(run, "reconnect");
-    }
+    crash_founders(run);
+    run_wait(run, OUTAGE_MS);
     check(run, "after several nodes have imported one file");
 }
 
 static void play_imports(struct run *run)
 {
     struct process *last = NULL;
+    if (run->plan.settings.seeds) return; /* only seeds can import */
     dump_added_keys(run);
     import_together(run);
     if (!is_redundant(run)) return;
@@ -277,19 +311,12 @@ static void play_imports(struct run *run)
         app_demand(last, "CONFIG SET cluster-home-keys %s", s->home == HOME_ALL ? "*" : "h:*");
     if (s->home) home_await(run);
     remove_some(last);
-    int left = 0;
-    for (int key = 0; key < key_count(run); key++) left += repeats_of(run)->counts[key];
     check(run, "after removals");
     replace_disk(last, true, "");
-    if (!left) fill_counts(run);
-    check(run, "after one node has imported the file again");
-    if (s->home) home_await(run);
-    for (int key = 0; key < key_count(run); key++) app_demand(last, "DEL r:%d", key);
-    memset(repeats_of(run)->counts, 0, sizeof repeats_of(run)->counts);
-    check(run, "after all keys were deleted");
-    replace_disk(last, true, "");
-    fill_counts(run);
-    check(run, "after an import into the emptied cluster");
+    expect_no_service(run, process_bit(last), "an import beside a running cluster");
+    nemesis_crash(last, IO_SIM_KILL, false, 0);
+    strcat(repeats_of(run)->options[last->index], " --cluster-join discard");
+    check(run, "after one node has discarded its import");
 }
 
 /* ---- an old disk ---- */
@@ -300,7 +327,7 @@ static void maybe_crash_one(struct run *run)
     struct process *process = process_at(run, draw_between(prng, 1, run->plan.nodes));
     const enum io_sim_crash how = draw_one_in(prng, 2) ? IO_SIM_KILL : IO_SIM_POWER_LOSS;
     run_wait(run, draw_length(prng, 4000));
-    if (process->up && !draw_one_in(prng, 3))
+    if (process->up && process_stores(process) && !draw_one_in(prng, 3))
         nemesis_crash(process, how, how == IO_SIM_POWER_LOSS, draw_length(prng, 2000));
 }
 
@@ -316,7 +343,7 @@ static void play_restore(struct run *run)
 {
     struct process *old = apps_draw_node(run);
     struct process *importer = NULL;
-    if (!is_redundant(run)) return;
+    if (!is_redundant(run) || run->plan.settings.seeds) return;
     dump_added_keys(run);
     for (int key = 0; key < CORE_KEYS; key++) build_key(old, key);
     fill_counts(run);

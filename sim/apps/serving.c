@@ -1,15 +1,13 @@
 /* The oracle `serves` for causal nodes: a node that has served goes on serving, whatever happens to its
  * links.
  *
- * docs/reference/causal-limits.md makes an exception for a large repair on a node whose disk fails. A node that
- * began to serve alone stops for its first copy (docs/reference/members.md). */
+ * docs/reference/causal-limits.md makes an exception for a large repair on a node whose disk fails. */
 #include "sim/apps/placement/placement.h"
 
 #define PERIOD_US 100000
 
 struct serving {
     int64_t next_us;
-    uint64_t started, started_alone; /* a bit for each node, in its present process */
 };
 
 static struct serving *serving_of(const struct run *run)
@@ -17,32 +15,9 @@ static struct serving *serving_of(const struct run *run)
     return run->states[CHECKER_SERVING];
 }
 
-static void on_process(struct process *process, enum process_event event)
-{
-    if (event != PROCESS_STARTED) return;
-    serving_of(process->run)->started &= ~process_bit(process);
-    serving_of(process->run)->started_alone &= ~process_bit(process);
-}
-
-static void on_step(struct process *process, int actor)
-{
-    struct serving *serving = serving_of(process->run);
-    if (actor != RUN_CLUSTER || serving->started & process_bit(process)) return;
-    const struct cluster_view view = cluster_inspect(process->node->cluster);
-    if (view.status->state != MEMBERSHIP_SERVING) return;
-    if (!(view.status->linked & view.status->nodes)) serving->started_alone |= process_bit(process);
-    if (view.spread->has_started) serving->started |= process_bit(process);
-}
-
 static bool may_refuse(const struct process *process, enum causal_reason reason)
 {
     struct run *run = process->run;
-    const struct cluster *cluster = process->node->cluster;
-    /* A late join leaves `serves` set, so it does not excuse a node that causal order has stopped. */
-    if (atomic_load(&cluster->serves))
-        return run_exempts(run, EXEMPT_LATE_JOIN,
-                           serving_of(run)->started_alone & process_bit(process) &&
-                               atomic_load(&cluster->wholeness.partitions) != WHOLENESS_WHOLE);
     const bool has_had_fault = condition_of(process)->until_us[AILS_DISK] > LONG_AGO_US ||
                                nemesis_of(run)->noise_until_us > LONG_AGO_US;
     return run_exempts(run, EXEMPT_CAUSAL_DISK, reason == CAUSAL_LACKS_DISK && has_had_fault);
@@ -69,8 +44,5 @@ static bool applies(const struct plan *plan)
     return plan->has_apps && plan->is_causal;
 }
 
-const struct checker serving_checker = {.applies = applies,
-                                        .state_bytes = sizeof(struct serving),
-                                        .on_process = on_process,
-                                        .on_step = on_step,
-                                        .on_tick = on_tick};
+const struct checker serving_checker = {
+    .applies = applies, .state_bytes = sizeof(struct serving), .on_tick = on_tick};

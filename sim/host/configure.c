@@ -63,6 +63,8 @@ static void add_cluster(struct options *options, const struct process *process)
         plan->is_cluster ? (process->twin_of ? process->twin_of : process)->id : 0, seeds, process->index);
     add(options, "--cluster-start-wait-ms %d --consistency %s --cluster-secret of_this_simulation",
         plan->start_wait_ms, plan->is_causal ? "causal" : "eventual");
+    if (plan->settings.named) add(options, "--cluster-name simulated");
+    if (run_now_us(process->run) == process->run->start_us) add(options, "--cluster-founding-wait-ms 0");
 }
 
 static void add_for_commands(struct options *options, struct process *process)
@@ -116,7 +118,7 @@ static void add_for_apps(struct options *options, const struct process *process)
     if (s->archive)
         add(options, "--archive-url s3://bucket/weft?endpoint=http://store:9000 --archive-interval 1s "
                      "--archive-lease 3s");
-    if (s->foundings) add(options, "%s", foundings_options(process->run));
+    if (s->foundings) add(options, "%s", foundings_options(process));
     if (process->run->options.plan.directives) add(options, "%s", process->run->options.plan.directives);
 }
 

@@ -218,6 +218,22 @@ static bool delays_retirement(const struct process *process, const struct proces
            (obstacle == OBSTACLE_EARLIER_DRAIN || obstacle == OBSTACLE_NO_TAKER);
 }
 
+/* As docs/operate/starting.md says: on one node, and only if no cluster exists and its seeds cannot found one. */
+static bool has_to_create(const struct process *process)
+{
+    const struct identity_wait wait = atomic_load(&process->node->cluster->identity.wait);
+    const bool is_cut_off = !process->run->healing && wait.reason == FOUNDING_SEED_IS_SILENT;
+    if (wait.reason < FOUNDING_HAS_NO_SEED || wait.reason == FOUNDING_LACKS_SOURCE || is_cut_off)
+        return false;
+    FOR_PROCESSES(other, process->run) {
+        if (process_is_gone(other)) continue;
+        if (!other->up || other < process) return false;
+        const enum founding_stage stage = atomic_load(&other->node->cluster->identity.stage);
+        if (stage == FOUNDING_LOADING || stage == FOUNDING_MEMBER) return false;
+    }
+    return wait.may_force;
+}
+
 static void repeat_commands(struct process *process)
 {
     struct run *run = process->run;
@@ -365,10 +381,16 @@ static void on_tick(struct run *run)
     if (!run->plan.has_apps) return;
     go_on_filling(run);
     FOR_RUNNING(process, run) {
-        const struct condition *c = condition_of(process);
+        struct condition *c = condition_of(process);
         if (c->admin.pending || run_now_us(run) < c->commands_at_us) continue;
-        if (process_has_served(process) || (run->healing && nemesis_is_stranded(process)))
+        if (process_has_served(process) || (run->healing && nemesis_is_stranded(process))) {
             repeat_commands(process);
+        } else if (run->plan.is_cluster && has_to_create(process)) {
+            c->commands_at_us = run_now_us(run) + REPEAT_US;
+            /* Apps connect only to nodes that have served. */
+            run_note(run, "  on %d: CLUSTER CREATE", process->id);
+            atomic_store(&process->node->cluster->identity.wants_creation, true);
+        }
     }
 }
 

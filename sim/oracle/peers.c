@@ -234,7 +234,8 @@ static bool may_have_lost_causes(const struct process *process)
 {
     const struct run *run = process->run;
     for (const struct process *other = run->processes; other < run->processes + run->plan.nodes; other++)
-        if (other != process && other->up && run->peers->is_half_repaired[other->index]) return !run->plan.log;
+        if (other != process && other->up && run->peers->is_half_repaired[other->index])
+            return !run->plan.log;
     return false;
 }
 
@@ -344,6 +345,7 @@ static void check_serving(struct process *process, struct watch *watch, int64_t 
     if (serves) watch->waited_us = 0;
     watch->has_joined &= !serves;
     if (serves || state == MEMBERSHIP_LOADING || state == MEMBERSHIP_WAITING) return;
+    if (atomic_load(&cluster->identity.stage) != FOUNDING_MEMBER) return;
     /* Once it knows who has its data, it waits from the last contact, and without a copy for good. */
     const struct cluster_view view = cluster_inspect(cluster);
     if (view.wholeness->awaited & ~view.status->linked &&
@@ -384,6 +386,18 @@ static void check_bounds(struct process *process, struct watch *watch, int64_t p
                      view.log_bytes - view.unapplied_bytes, limit);
 }
 
+/* All disks were lost, and then a backup of one has returned. The operator answers with CLUSTER MERGE. */
+static void merge_clusters(const struct process *process)
+{
+    struct cluster *cluster = process->node->cluster;
+    const uint64_t other = atomic_load(&cluster->identity.other_id);
+    if (!process->run->spare_disk || !atomic_load(&cluster->identity.split_since_us) ||
+        other > atomic_load(&cluster->timeline))
+        return;
+    atomic_store(&cluster->identity.merge_id, other);
+    atomic_store(&cluster->identity.wants_merge, true);
+}
+
 void peers_look_at(struct process *process)
 {
     struct run *run = process->run;
@@ -400,6 +414,7 @@ void peers_look_at(struct process *process)
     check_differing_keys(process, watch);
     note_broken_repair(process, watch);
     if (process->stop_asked_us) return;
+    merge_clusters(process);
     check_serving(process, watch, passed_us < SECOND_US ? passed_us : SECOND_US);
     check_bounds(process, watch, passed_us < SECOND_US ? passed_us : SECOND_US);
     compare_some(process);

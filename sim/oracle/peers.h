@@ -3,7 +3,7 @@
  * All the time:
  *  - A partition shows what the writes that its vector covers make together (fold.h). So no write is lost or
  *    counted twice, and nothing deleted returns. Nodes with the same vector show the same.
- *  - A node that reaches nobody serves after cluster-start-wait-ms. None ever stops serving.
+ *  - A member that reaches nobody serves after cluster-start-wait-ms. None ever stops serving.
  *  - The replication logs stay within the backlog size. If the side tables outgrow it, compaction stops waiting
  *    for the members that are away.
  *

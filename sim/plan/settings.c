@@ -29,7 +29,7 @@ static const struct preset presets[] = {
     {"plain", "", ""},
     {"spread",
      UNDER_FAULTS "nodes=3,3-5,3-5,3-5,3-9 spares=0-3 shards=1-2 ledger=3-8 hot=no,yes round_ms=8000 "
-                  "gap_ms=500-4000 cold=no,no,no,yes",
+                  "gap_ms=500-4000 cold=no,no,no,yes named=no,yes",
      "nodes=3-9 ledger=3-12 round_ms=60000"},
     {"home",
      UNDER_FAULTS "home=some locks=yes scripts=yes nodes=1,2,3,3,3,3,3,4,5,5 spares=0,0,0,1-2 round_ms=6000 "
@@ -56,10 +56,10 @@ static const struct preset presets[] = {
      "repeats=none,none,import,move pubsub=no,yes grace_ms=0-2000 round_ms=8000 faults=2-5 gap_ms=500-4000",
      "rounds=3"},
     {"lifecycle",
-     "loads=0,2-4,2-4 "
+     "loads=0,2-4,2-4 named=no,yes "
      "cluster=yes,yes,yes,yes,yes,no nodes=3,3,3,3,2,4 spares=0,0,1 shards=1-2 factor=0,0,2 "
      "home=none,none,some,all,all causal=no,no,no,yes log=none,saves,everysec,everysec,always,always "
-     "repeats=none,none,restore "
+     "repeats=none,none,restore,import "
      "removals=no,yes "
      "foundings=no,yes "
      "archive=no,no,yes grace_ms=60000,0-4000 preempt=0,1-10 "
@@ -251,6 +251,7 @@ static void drop_idle(struct settings *s)
     if (!s->cluster || s->home == HOME_ALL) s->ledger = s->settled = 0;
     if (s->flushes || s->cold) s->settled = 0;
     if (!s->ledger) s->hot = 0;
+    s->named = s->cluster && (s->named || s->seeds);
     if (!s->users || s->cold) s->edits = 0;
     if (s->large) s->backups = 0; /* `cost` counts elements, and a backup's slices are measured in time */
     if (s->large) s->scans = 0;   /* it would also count those that a scan visits */
@@ -258,7 +259,7 @@ static void drop_idle(struct settings *s)
     if (s->repeats == REPEATS_IMPORT && (!s->cluster || s->archive)) s->repeats = REPEATS_NONE;
     if (s->repeats == REPEATS_RESTORE && (!s->cluster || s->archive || s->patterns))
         s->repeats = REPEATS_NONE;
-    if (s->repeats) s->loads = 0;      /* their nodes would import at each start */
+    if (s->repeats) s->loads = 0; /* their nodes would import at each start */
     if (!s->cluster || s->repeats || s->foundings || s->loads || s->cold) s->topologies = 0;
     if (s->loads) s->grace_ms = 60000; /* after a shorter one, a node that is cut off serves without keys */
     if (s->nodes + s->spares > RUN_NODES_MAX) s->spares = 0;
@@ -274,7 +275,7 @@ static void drop_idle(struct settings *s)
 static bool suits_full_cluster(const struct setting *setting)
 {
     static const char suited[] =
-        "cluster nodes spares shards factor zones seeds witness causal eviction full log "
+        "cluster nodes spares shards factor zones seeds named witness causal eviction full log "
         "grace_ms start_wait_ms backlog_kb origins ledger hot rounds round_ms faults "
         "aftershocks in_flight gap_ms longest_ms variety noise preempt internals";
     for (const char *word = suited; *word; word = next_word(word))

@@ -5,7 +5,6 @@
 #include <stdio.h>
 
 #include "base/version.h"
-#include "cluster/adopt/adoption.h"
 #include "config/config_text.h"
 #include "cluster/link/seeds.h"
 #include "shard/pubsub/counts.h"
@@ -189,15 +188,9 @@ static void accept_link(struct cluster_thread *t, io_socket socket)
 {
     if (socket == IO_SOCKET_NONE) return;
     const bool is_early = t->status->state == MEMBERSHIP_LOADING && !t->stop_us;
-    if (is_early && !identity_admits_probe(t)) {
-        adoption_accept(t, socket);
-        return;
-    }
     t->accepted = socket;
-    if (is_early)
-        link_admit_probe(t);
-    else if (!t->stop_us)
-        cluster_tell(t, (struct membership_event){.kind = ON_ACCEPTED});
+    if (is_early && identity_admits_probe(t)) link_admit_probe(t);
+    if (!is_early && !t->stop_us) cluster_tell(t, (struct membership_event){.kind = ON_ACCEPTED});
     if (t->accepted != IO_SOCKET_NONE) io_discard(t->io, t->accepted);
 }
 
@@ -210,10 +203,9 @@ bool cluster_get_up(struct cluster *cluster, int64_t until_us)
     if (!t->stop_us && atomic_load(&cluster->stop) && io_loop_may_block(t->io)) begin_stop(t);
     if (t->stop_us || t->status->state == MEMBERSHIP_LOADING) io_loop_reserve(t->io); /* these use files */
     for (int i = 0; i < count; i++) {
-        const bool is_accept = completions[i].op == IO_ACCEPT;
-        if (is_accept) accept_link(t, completions[i].socket);
-        if (is_accept || adoption_complete(t, &completions[i]))
-            t->needs_steps = true;
+        t->needs_steps |= completions[i].op == IO_ACCEPT;
+        if (completions[i].op == IO_ACCEPT)
+            accept_link(t, completions[i].socket);
         else if (completions[i].op == IO_FILE)
             state_write_end(t, completions[i].user, (int)completions[i].result);
         else
@@ -222,7 +214,7 @@ bool cluster_get_up(struct cluster *cluster, int64_t until_us)
     if (!t->is_over) step(t);
     if (!t->is_over && (!t->stop_us || t->state_writes || !has_left(t))) return true;
     close_all(t);
-    return adoption_close(t) || t->links != NULL;
+    return t->links != NULL;
 }
 
 static int64_t iterate(void *cluster, int64_t until_us)
@@ -314,7 +306,7 @@ static uint32_t own_release(void)
 /* NULL, or what is wrong. The cluster's ID grows with the clock, so that a new node takes the older one. */
 static const char *begin_membership(struct cluster_thread *t, const struct config *config)
 {
-    struct member_address *seeds = calloc(MEMBERSHIP_SEEDS_MAX, sizeof *seeds);
+    struct member_address *seeds = t->shared->identity.seeds;
     uint16_t chance;
     io_entropy(t->io, &chance, sizeof chance);
     struct membership_options options = {.origin = cluster_origin(t->shared),
@@ -337,14 +329,13 @@ static const char *begin_membership(struct cluster_thread *t, const struct confi
     /* A witness that has served alone has no data, so its empty table must not beat another's factor. */
     if (options.is_witness) options.cluster_id |= UINT64_C(1) << 62;
     atomic_store(&t->shared->home.is_witness, config->cluster_witness);
-    bool are_valid = !seeds || seeds_parse(config->cluster_seeds.ptr, seeds, &options.seed_count);
-    const bool is_alone = seeds && t->needs_other_seed && seeds_are_own(config, seeds, options.seed_count);
-    if (seeds && are_valid && !is_alone) t->membership = membership_create(&options);
-    free(seeds);
-    if (!are_valid) return "cluster-seeds are addresses like host:port, with commas between";
-    if (is_alone)
+    if (!seeds_parse(config->cluster_seeds.ptr, seeds, &options.seed_count))
+        return "cluster-seeds are addresses like host:port, with commas between";
+    t->shared->identity.seed_count = options.seed_count;
+    if (t->needs_other_seed && seeds_are_own(config, seeds, options.seed_count))
         return "topology consistent needs another node in cluster-seeds, or this one could become a second "
                "home after losing its disk. List all nodes, or use topology single";
+    t->membership = membership_create(&options);
     if (!t->membership) return "no memory for the cluster";
     t->status = membership_status(t->membership);
     return NULL;

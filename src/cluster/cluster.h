@@ -30,6 +30,7 @@
 
 #include <stdlib.h>
 
+#include "cluster/adopt/adoption.h"
 #include "cluster/causal/causal.h"
 #include "cluster/condition.h"
 #include "cluster/departure/departure.h"
@@ -61,7 +62,6 @@
 #include "persist/archive/coverage.h"
 #include "store/replay/image.h"
 
-struct adoption;
 struct barrier_shared;
 struct cluster_exchange;
 struct cluster_thread;
@@ -198,7 +198,6 @@ struct cluster {
     struct crdt_node crdt;
     struct cluster_partition partitions[PARTITION_COUNT];
     struct cluster_thread *thread;
-    struct adoption *adoption;
     struct barrier_shared *barrier;
     struct io *io; /* the thread's */
     unsigned node;
@@ -237,9 +236,9 @@ struct cluster {
     _Atomic bool owes_master;          /* a client has learned of no master here, and waits for a message */
     _Atomic uint32_t dismissals;       /* rises when a former master closes its clients */
     _Atomic bool has_shown_slots;      /* this node has been asked for the slot map */
-    _Atomic bool is_loaded;
-    _Atomic uint64_t restorers;  /* node IDs: they restore other parts of the archive than this node */
-    _Atomic bool waits_for_data; /* it is empty, and its archive says that another member is not */
+    _Atomic bool is_loaded;            /* its data has dots, and it may link */
+    _Atomic uint64_t restorers;        /* node IDs: they restore other parts of the archive than this node */
+    _Atomic bool waits_for_data;       /* it is empty, and its archive says that another member is not */
     _Atomic bool stop;
     _Atomic bool is_woken; /* the next iteration must not be a short one (protocols.h) */
     struct vitals vitals;
@@ -286,6 +285,7 @@ struct cluster {
     struct ranks_shared ranks;
     struct home_shared home;
     struct identity_shared identity;
+    struct adoption adoption;
     struct hot_copies hot_copies;
     struct hot_subscribers hot_subscribers;
 
@@ -312,7 +312,6 @@ struct cluster {
     _Atomic uint64_t message_losses;              /* for which subscribers or tracking clients were closed */
     _Atomic uint64_t fence_index, fence_position; /* that shards ask for (stream/fences.h); 0: none */
     _Atomic uint64_t repairs_given, repairs_taken, repaired_keys;
-    _Atomic uint64_t returned_changes, outdated_changes; /* of data from 0.1.0 */
     _Atomic uint64_t compared_partitions, differing_keys;
     _Atomic uint64_t tree_bytes, link_bytes; /* memory of Merkle trees; of links' buffers */
     _Atomic uint64_t sent_bytes, received_bytes;
@@ -339,10 +338,11 @@ struct cluster_host {
     void (*wake_shards)(void *context, uint64_t shards);
     bool (*close_subscribers)(void *context); /* false: there are none */
     void (*say)(void *context, enum config_log level, const char *sentence);
-    void (*set_extent)(void *context, bool is_share); /* does this node lack some of the cluster's keys? */
-    int64_t (*used_bytes)(void *context);             /* that count towards maxmemory */
-    int64_t (*room_bytes)(void *context);             /* resident_room_bytes() */
-    bool (*is_loading)(void *context);                /* a LOAD keeps clients out. Any thread */
+    /* Does this node lack some of the cluster's keys, and which partitions has it whole? */
+    void (*set_extent)(void *context, bool is_share, const struct bitmap256 *whole);
+    int64_t (*used_bytes)(void *context);                           /* that count towards maxmemory */
+    int64_t (*room_bytes)(void *context);                           /* resident_room_bytes() */
+    bool (*is_loading)(void *context);                              /* a LOAD keeps clients out. Any thread */
     uint64_t (*partition_bytes)(void *context, unsigned partition); /* about now, and without home keys */
     /* Makes all ended operations as durable as this node keeps anything. Returns a ticket to look at. */
     uint64_t (*ask_to_store)(void *context);
@@ -388,7 +388,7 @@ static inline int64_t cluster_time_us(const struct cluster *cluster, int64_t wal
 
 static inline bool cluster_takes_clients(const struct cluster *cluster)
 {
-    return atomic_load(&cluster->serves) && !atomic_load(&cluster->wholeness.joins_late);
+    return atomic_load(&cluster->serves);
 }
 
 static inline bool cluster_has_member(const struct cluster *cluster, unsigned node)

@@ -180,8 +180,7 @@ static void judge(struct cluster_thread *t)
     uint64_t trailed = 0;
     if (condition == CONDITION_FIT && t->shared->is_causal && !atomic_load(&t->shared->serves))
         condition = CONDITION_CATCHING_UP;
-    if (condition == CONDITION_FIT && (reuse_holds_serving(t) || t->wholeness.late.sources))
-        condition = CONDITION_CATCHING_UP;
+    if (condition == CONDITION_FIT && reuse_holds_serving(t)) condition = CONDITION_CATCHING_UP;
     for (uint64_t nodes = t->status->nodes & ~node_id_bit(t->shared->node); nodes; nodes &= nodes - 1) {
         const unsigned node = (unsigned)__builtin_ctzll(nodes);
         if (!trails(t, node)) continue;

@@ -3,7 +3,6 @@
 
 #include <errno.h>
 
-#include "cluster/adopt/adoption.h"
 #include "cluster/origins/reuse.h"
 #include "io/unsent.h"
 
@@ -65,7 +64,6 @@ bool cluster_has_saved_membership(struct cluster_thread *t)
     struct member_table table = {0};
     size_t len = 0;
     int error = 0;
-    cluster_take_table_path(t);
     if (!t->table_path || !atomic_load(&t->shared->is_stored)) return false;
     char *bytes = io_file_load(t->io, t->table_path, MEMBER_TABLE_BYTES_MAX, &len, &error);
     if (!bytes) return error != -ENOENT;
@@ -79,17 +77,14 @@ void cluster_load_table(struct cluster_thread *t)
     size_t len = 0;
     int error = 0;
     cluster_take_table_path(t);
-    if (!t->shared->identity.name[0]) cluster_load_timeline(t); /* a named node has needed it earlier */
     const bool is_stored = t->table_path && atomic_load(&t->shared->is_stored);
     char *table = is_stored ? io_file_load(t->io, t->table_path, MEMBER_TABLE_BYTES_MAX, &len, &error) : NULL;
     if (is_stored && !table && error != -ENOENT)
         cluster_say(t, CONFIG_LOG_WARNING, "Cannot read %.300s: %s. Members will be learned from peers",
                     t->table_path, strerror(-error));
     wholeness_load(t, table != NULL);
-    admission_load(t);
     cluster_tell(t, (struct membership_event){.kind = ON_LOADED,
                                               .table = {table, table ? len : 0},
-                                              .waited_ms = adoption_waited_ms(t),
                                               .restorers = atomic_load(&t->shared->restorers),
                                               .waits_for_data = atomic_load(&t->shared->waits_for_data)});
     free(table);
@@ -143,10 +138,8 @@ static void say_serving(struct cluster_thread *t)
 void cluster_serve(struct cluster_thread *t, bool is_first)
 {
     spread_decide(t);
-    t->spread.owes_serve = adoption_phase(t->shared) == ADOPTION_JOINS &&
-                           !bitmap_covers(t->spread.serves, adoption_needs(t->shared));
-    if (t->spread.owes_serve || !adoption_lets_serve(t) || !reuse_lets_serve(t)) return;
-    CHECK(identity_has_reached(t, FOUNDING_MEMBER));
+    if (!reuse_lets_serve(t)) return;
+    CHECK(identity_is_member(t) && !identity_lacks_share(t));
     if (is_first) say_serving(t);
     status_publish_table(t);
     atomic_store(&t->shared->serves, true);
@@ -263,7 +256,7 @@ void cluster_tell(struct cluster_thread *t, struct membership_event event)
     event.now_ms = t->now_us / 1000;
     /* A node of a partial cluster forwards what it lacks. */
     event.lacks_data = (t->wholeness.awaited && !t->spread.is_partial) || admission_is_stray(t);
-    event.lacks_data |= !identity_has_reached(t, FOUNDING_MEMBER);
+    event.lacks_data |= !identity_is_member(t) || identity_lacks_share(t) || identity_seems_replaced(t);
     event.needed_links = t->spread.is_partial ? 0 : t->wholeness.awaited_if_unlinked;
     event.urgent_links = transit_suspended_nodes(t);
     event.writers = roster_writers(t);

@@ -87,7 +87,7 @@ struct link_greeting {
     uint64_t link;
     uint16_t wanted;
     char your_host[55]; /* the address that the sender sees the receiver at */
-    uint8_t is_blank;   /* it has never been a member, and joins any timeline */
+    uint8_t is_blank;   /* it is new or vacant, and joins any timeline */
     uint64_t timeline;
     struct barrier_greeting load;
     struct admission_greeting admission;
@@ -321,7 +321,6 @@ struct cluster_thread {
     struct gateways gateways;
     /* The protocols' private state (protocols.h). */
     struct admission_state *admission;
-    struct adoption_turn *adoption;
     struct barrier_state *barrier;
     struct repair_state *repair_state;
     struct causal_order *causal;
@@ -504,7 +503,8 @@ void repair_pass_fail(struct cluster_thread *t);    /* it is tried again later, 
 struct vector_report *repair_pass_staged_report(const struct cluster_thread *t);
 
 /* ---- causal/causal.c ---- */
-bool causal_stages(const struct cluster_thread *t);        /* do repairs stop before their join? */
+bool causal_stages(const struct cluster_thread *t); /* do repairs stop before their join? */
+void causal_begin_again(struct cluster_thread *t); /* the node has stopped serving, to join another cluster */
 bool causal_holds_reports(const struct cluster_thread *t); /* or frames, for a job */
 bool causal_needs_room(const struct cluster_thread *t);    /* for the frames that a staged repair needs */
 

@@ -4,8 +4,7 @@
 const struct cluster_protocol *const cluster_protocols[] = {
     &clock_protocol,
     &partial_protocol, /* the first to write to a new link */
-    &adoption_protocol,
-    &newcomer_protocol, /* starts with the seeds of adoption */
+    &newcomer_protocol,
     &split_protocol,
     &distance_protocol,
     &gateway_protocol,

@@ -54,17 +54,17 @@ struct protocol_hooks {
     .state_offset = offsetof(struct cluster_thread, member),                                                 \
     .state_bytes = sizeof *((struct cluster_thread *)0)->member
 
-extern const struct cluster_protocol barrier_protocol, clock_protocol, adoption_protocol, membership_protocol,
-    status_protocol, publish_protocol, catch_up_protocol, spread_protocol, members_protocol, replog_protocol,
-    causal_protocol, repair_protocol, aliases_protocol, home_view_protocol, home_protocol, hot_protocol,
-    transit_protocol, follow_protocol, subscribers_protocol, claims_protocol, wal_sync_protocol,
-    tls_watch_protocol, link_protocol, lag_protocol, metadata_protocol, good_replicas_protocol,
-    trouble_protocol, condition_protocol, tunnel_protocol, eviction_protocol, wholeness_protocol,
-    missed_protocol, ranks_protocol, reuse_protocol, retire_protocol, secrets_protocol,
-    sentinel_ports_protocol, event_feeds_protocol, event_listener_protocol, fences_protocol,
-    staleness_protocol, departure_protocol, admission_protocol, newcomer_protocol, split_protocol,
-    transit_out_protocol, echo_protocol, withheld_protocol, distance_protocol, gateway_protocol,
-    partial_protocol, route_protocol, site_status_protocol, state_write_protocol, stored_table_protocol;
+extern const struct cluster_protocol barrier_protocol, clock_protocol, membership_protocol, status_protocol,
+    publish_protocol, catch_up_protocol, spread_protocol, members_protocol, replog_protocol, causal_protocol,
+    repair_protocol, aliases_protocol, home_view_protocol, home_protocol, hot_protocol, transit_protocol,
+    follow_protocol, subscribers_protocol, claims_protocol, wal_sync_protocol, tls_watch_protocol,
+    link_protocol, lag_protocol, metadata_protocol, good_replicas_protocol, trouble_protocol,
+    condition_protocol, tunnel_protocol, eviction_protocol, wholeness_protocol, missed_protocol,
+    ranks_protocol, reuse_protocol, retire_protocol, secrets_protocol, sentinel_ports_protocol,
+    event_feeds_protocol, event_listener_protocol, fences_protocol, staleness_protocol, departure_protocol,
+    admission_protocol, newcomer_protocol, split_protocol, transit_out_protocol, echo_protocol,
+    withheld_protocol, distance_protocol, gateway_protocol, partial_protocol, route_protocol,
+    site_status_protocol, state_write_protocol, stored_table_protocol;
 extern const struct cluster_protocol *const cluster_protocols[]; /* ends with NULL */
 
 #define FOR_PROTOCOLS(p)                                                                                     \

@@ -1,6 +1,4 @@
-/* Stores the member table, and before it the small files that a start reads beside it.
- *
- * A start without the table waits only for its seeds, and if it reaches none, serves all partitions. */
+/* Stores the member table, and before it the small files that a start reads beside it. */
 #include "cluster/internal.h"
 
 #include <stdio.h>
@@ -16,7 +14,7 @@ struct stored_table {
     int64_t retry_us;
     char directory[LOG_PATH_MAX], path[LOG_PATH_MAX];
     bool makes_directory; /* without a WAL, nothing else does before the first snapshot */
-    uint64_t timeline, importer;
+    uint64_t timeline;
     struct wholeness_record record;
     size_t len;
     uint8_t bytes[MEMBER_TABLE_BYTES_MAX];
@@ -36,7 +34,6 @@ static int write_files(struct io *io, struct io_file_job *job)
     if (own->makes_directory) io_dir_make(io, own->directory); /* a failure shows below */
     int error = own->timeline ? word_file_store(io, own->directory, WORD_FILE_TIMELINE, own->timeline) : 0;
     if (!error) error = wholeness_store(io, own->directory, &own->record);
-    if (!error) error = admission_store(io, own->directory, own->importer);
     return error ? error : io_file_store_atomic(io, own->path, own->bytes, own->len);
 }
 
@@ -51,7 +48,7 @@ void cluster_save_table(struct cluster_thread *t)
     struct stored_table *own = t->stored_table;
     cluster_take_table_path(t);
     if (!t->has_unsaved_table || own->write.is_running || !cluster_find_directory(t, own->directory)) return;
-    if (own->change.write.is_running) return;
+    if (own->change.write.is_running || identity_lacks_share(t)) return;
     if (t->status->state == MEMBERSHIP_LOADING || (t->now_us < own->retry_us && !t->stop_us)) return;
     /* Gossip may have brought back the entry of an earlier start, which home_disk_load() would misread. */
     if (t->status->table.entries[t->shared->node].origin != t->status->origin &&
@@ -60,7 +57,6 @@ void cluster_save_table(struct cluster_thread *t)
     snprintf(own->path, sizeof own->path, "%s", t->table_path);
     own->makes_directory = !atomic_load(&t->shared->is_logged);
     own->timeline = atomic_load(&t->shared->timeline);
-    own->importer = admission_importer(t);
     own->record = t->wholeness.record;
     own->len = member_table_encode(&t->status->table, own->bytes);
     own->write.job.run = write_files;

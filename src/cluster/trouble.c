@@ -8,7 +8,6 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "cluster/adopt/adoption.h"
 #include "cluster/internal.h"
 #include "command/home_keys.h"
 
@@ -120,12 +119,11 @@ static void watch_health(struct cluster_thread *t)
     const enum membership_health before = t->trouble->logged_health;
     const unsigned self = t->shared->node;
     if (health == before || t->stop_us) return;
-    if (health == MEMBERSHIP_CUT_OFF && before == MEMBERSHIP_STARTING && adoption_waiting_peers(t)) return;
     t->trouble->logged_health = health;
     if (health == MEMBERSHIP_CUT_OFF && !(member_table_nodes(&t->status->table) & ~node_id_bit(self)))
         cluster_notify(t, self, CONFIG_LOG_WARNING,
-                       "This node is linked with none of its seeds. It serves alone, and merges its data "
-                       "when it reaches one. If other nodes should be running, check cluster-seeds");
+                       "This node is linked with none of its seeds, and serves alone. If other nodes should "
+                       "be running, check cluster-seeds");
     else if (health == MEMBERSHIP_CUT_OFF && before != MEMBERSHIP_STARTING)
         cluster_notify(t, self, CONFIG_LOG_WARNING,
                        "This node is cut off from all other members. It keeps serving, and merges its data "

@@ -212,11 +212,11 @@ struct config {
     bool aof_load_truncated;
     struct config_text appendfilename, appenddirname;
     int64_t cluster_node_id, cluster_port, cluster_announce_port, cluster_announce_bus_port,
-        cluster_backlog_size, cluster_max_skew_ms, cluster_start_wait_ms, cluster_grace_ms,
-        cluster_hot_replicas_percent, cluster_busy_limit_ms;
+        cluster_backlog_size, cluster_max_skew_ms, cluster_start_wait_ms, cluster_founding_wait_ms,
+        cluster_grace_ms, cluster_hot_replicas_percent, cluster_busy_limit_ms;
     int64_t cluster_replication_factor; /* 0: all */
-    bool cluster_upgrade_source, cluster_enabled, cluster_prefer_own_zone, cluster_witness,
-        cluster_forward_when_unfit, cluster_replica_reads;
+    bool cluster_enabled, cluster_prefer_own_zone, cluster_witness, cluster_forward_when_unfit,
+        cluster_replica_reads;
     int64_t cluster_announce_tls_port;
     struct config_text cluster_announce_hostname;
     enum config_endpoint cluster_preferred_endpoint_type;

@@ -223,7 +223,7 @@ static bool set_list(struct load *load, const struct config_row *row, const stru
     bool has_comment = false;
     for (size_t i = 0; i < count; i++) {
         has_comment |= words[i].len && words[i].ptr[0] == '#';
-        if (i) config_text_append(&list, SLICE(" "));
+        if (i) config_text_append(&list, row->flags & CONFIG_FLAG_PATHS ? SLICE("\n") : SLICE(" "));
         config_text_append(&list, words[i]);
     }
     struct slice value = config_text_slice(&list);
@@ -251,7 +251,7 @@ static bool apply_value_row(struct load *load, const struct config_row *row, con
         }
         set = set_words(load, row, inner.items, inner.count);
         config_words_free(&inner);
-    } else if ((row->flags & CONFIG_FLAG_LIST) && words->count > 2) {
+    } else if ((row->flags & (CONFIG_FLAG_LIST | CONFIG_FLAG_PATHS)) && words->count > 2) {
         set = set_list(load, row, words->items + 1, words->count - 1);
     } else {
         set = set_words(load, row, words->items + 1, words->count - 1);

@@ -37,7 +37,8 @@ enum {
     CONFIG_FLAG_TUNABLE = 64,        /* changes speed, never meaning or durability */
     CONFIG_FLAG_LIST = 128,          /* a string; several words in a file are joined by spaces */
     CONFIG_FLAG_SHARED = 256,        /* its value belongs to the cluster: see enum config_author */
-    CONFIG_FLAG_OWN = 512            /* it describes one node: see config_next_shareable() */
+    CONFIG_FLAG_OWN = 512,           /* it describes one node: see config_next_shareable() */
+    CONFIG_FLAG_PATHS = 1024         /* like a list, but joined by newlines */
 };
 /* REWRITE puts this, and a copy of the line, before the line of a shared directive. An edit makes the two
  * differ. It is a comment, so that older releases can read the file. */

@@ -119,7 +119,6 @@ static const struct {
     [DOCTOR_SETTINGS_DRIFT] = {"settings-drift", doctor_settings_drift},
     [DOCTOR_TOPOLOGY_CONFLICT] = {"topology-conflict", doctor_topology_conflict},
     [DOCTOR_ARCHIVE_UNFENCED] = {"archive-unfenced", doctor_archive_unfenced},
-    [DOCTOR_UNNAMED_CLUSTER] = {"unnamed-cluster", doctor_unnamed_cluster},
 };
 
 _Static_assert(DOCTOR_CAUSES <= 64, "`explains` has a bit for each");

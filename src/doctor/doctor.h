@@ -198,9 +198,9 @@ struct doctor_case {
     unsigned silent_node, unheard_node; /* 0: none is */
     int64_t unheard_us;                 /* of that node: the longest */
     unsigned peers, dead_peers;
-    bool is_unnamed, is_newcomer; /* it has peers and no cluster-name; it has one, and is no member yet */
-    int64_t split_since_us;       /* a node in reach has another cluster ID; 0: none has */
-    const char *tls_failure;      /* why TLS fails on links now; NULL: it does not */
+    bool is_newcomer;        /* it is no member of its cluster yet */
+    int64_t split_since_us;  /* a node in reach has another cluster ID; 0: none has */
+    const char *tls_failure; /* why TLS fails on links now; NULL: it does not */
     int64_t tls_failure_since_us;
     unsigned tls_failure_node; /* 0: the peer is no known member */
     unsigned unserved_partitions;
@@ -267,7 +267,6 @@ enum doctor_cause {
     DOCTOR_SETTINGS_DRIFT,
     DOCTOR_TOPOLOGY_CONFLICT,
     DOCTOR_ARCHIVE_UNFENCED,
-    DOCTOR_UNNAMED_CLUSTER,
     DOCTOR_CAUSES
 };
 

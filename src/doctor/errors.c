@@ -32,7 +32,7 @@ void doctor_loading(const struct doctor_case *c, struct doctor_finding *f)
                       "than cluster-start-wait-ms; the trouble lines say why it waits longer. joining means "
                       "that it is catching up, and cluster_partitions_lacking shows the progress.";
     if (!loads && c->is_newcomer)
-        f->advice = "It has a cluster-name, and has never been a member, so no timer ends this. "
+        f->advice = "It has never been a member, so no timer ends this. "
                     "cluster_waits_for in INFO cluster says what it needs.";
     if (!f->until_us && c->bucket.delays_start && c->bucket.failing_since_us)
         f->advice = "Startup is waiting for the archive's object store, and requests to it are failing. INFO "

@@ -13,14 +13,3 @@ void doctor_split_cluster(const struct doctor_case *c, struct doctor_finding *f)
         "The trouble lines of INFO cluster name the nodes. Keep clients away from one side. Then stop its "
         "nodes and empty their data directories, or keep both sides' data with CLUSTER MERGE.";
 }
-
-void doctor_unnamed_cluster(const struct doctor_case *c, struct doctor_finding *f)
-{
-    if (!c->is_unnamed) return;
-    f->severity = DOCTOR_NOTICE;
-    f->since_us = c->started_us;
-    doctor_say(f, "This node has no cluster-name. If it starts with an empty disk and reaches no member, it "
-                  "may serve as if the cluster were empty, and its writes then replace existing keys. Any "
-                  "cluster with the same secret can merge with it.");
-    f->advice = "Give all nodes the same cluster-name, and restart them one by one.";
-}

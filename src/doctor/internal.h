@@ -54,7 +54,7 @@ doctor_rule doctor_archive_lag, doctor_peer_lag, doctor_divergence, doctor_clock
     doctor_master_link;                                     /* others.c */
 doctor_rule doctor_archive_access, doctor_archive_unfenced; /* bucket.c */
 doctor_rule doctor_memory_growth, doctor_unacked_entries;   /* growth.c */
-doctor_rule doctor_split_cluster, doctor_unnamed_cluster;
+doctor_rule doctor_split_cluster;
 doctor_rule doctor_duplicate_id, doctor_origin_limit, doctor_cut_off, doctor_dead_member, doctor_missing_keys,
     doctor_no_holder, doctor_silent_member, doctor_far_behind, doctor_link_tls,
     doctor_settings_drift;                                                          /* members.c */

@@ -192,6 +192,7 @@ static bool await_init(struct program *p)
 static void configure_cluster(struct config *config, unsigned number, unsigned node_count)
 {
     config->cluster_node_id = node_count > 1 ? number : 0;
+    config->cluster_founding_wait_ms = 0; /* all nodes are new */
     config->cluster_port = IO_LINES_LINK_PORT;
     config->cluster_announce_bus_port = number;
     config_text_set(&config->cluster_announce_ip, SLICE(HOST));

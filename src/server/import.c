@@ -38,7 +38,9 @@ static bool add_part(struct parts *parts, struct slice name, char type)
     char *path = NULL;
     struct load_file *files = realloc(parts->files, (parts->count + 1) * sizeof *files);
     if (files) parts->files = files;
-    if (!files || asprintf(&path, "%s/%.*s", parts->folder, (int)name.len, name.ptr) < 0) return false;
+    if (!files ||
+        asprintf(&path, "%s%s%.*s", parts->folder, *parts->folder ? "/" : "", (int)name.len, name.ptr) < 0)
+        return false;
     parts->has_base |= type == 'b';
     parts->files[parts->count++] = (struct load_file){.path = path, .start = type == 'b' ? LOAD_REST : 0};
     return true;
@@ -129,8 +131,24 @@ bool import_exists(struct io *io, const char *path)
     return count > 0;
 }
 
+bool import_rdb_files(struct node *node, const char *paths, char *error, size_t error_len)
+{
+    struct parts parts = {.folder = ""};
+    bool has_memory = true;
+    for (const char *at = paths; *at && has_memory; at += *at == '\n') {
+        const size_t len = strcspn(at, "\n");
+        has_memory = add_part(&parts, (struct slice){at, len}, 'i');
+        at += len;
+    }
+    snprintf(error, error_len, "Cannot load the data: out of memory");
+    const bool begun = has_memory && load_begin(node, &load_rdb, parts.files, parts.count, error, error_len);
+    parts_free(&parts);
+    return begun;
+}
+
 bool import_begin(struct node *node, const char *path, char *error, size_t error_len)
 {
+    if (strchr(path, '\n')) return import_rdb_files(node, path, error, error_len);
     struct io_dir_entry *entries;
     size_t count;
     if (io_dir_list(shard_io(node->shards[0]), path, &entries, &count) == 0) {

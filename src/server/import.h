@@ -9,6 +9,8 @@ bool import_exists(struct io *io, const char *path);
 /* `path` is a snapshot, an append-only file (also one that begins with a snapshot), or the folder of one,
  * with its manifest (Redis 7). False, with a sentence. */
 bool import_begin(struct node *node, const char *path, char *error, size_t error_len);
+/* The same for RDB files only, with newlines between their paths. They are one source. */
+bool import_rdb_files(struct node *node, const char *paths, char *error, size_t error_len);
 
 /* 0.1.0 kept the function libraries of an import in a file beside its data. Adds them, before that data is
  * loaded, as older than any change in it. False: `error`. */

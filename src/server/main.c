@@ -292,16 +292,6 @@ static bool is_joining(const struct node *node)
     return node->cluster && !cluster_takes_clients(node->cluster);
 }
 
-/* For a member's files that were loaded without its cluster. */
-static void look_for_share(const struct server *server, struct node *node, const struct config *config)
-{
-    if (node->cluster || !atomic_load(&node->loading.has_dots) ||
-        !stored_share_exists(shard_io(node->shards[0]), config->dir.ptr, server->node_id))
-        return;
-    node->found->is_share = true;
-    if (!config->export_file.len) server_log(CONFIG_LOG_WARNING, "The data directory " EXPORT_SHARE_ADVICE);
-}
-
 /* Whoever runs an export may not read its log file. */
 static void warn_of_exported_share(const struct config *config)
 {
@@ -378,6 +368,8 @@ static int serve(struct server *server, struct node *node, const struct config *
         return 1;
     }
     io_signals_catch(io); /* before there is a file that a signal would leave behind */
+    if (!node->cluster && node->found && node->found->count)
+        stored_share_find(io, config->dir.ptr, server->node_id, node->found);
     if (!begin(node, config, &export)) return 1;
     server_log(CONFIG_LOG_NOTICE, "%lld shards, %s", (long long)config->shards, node->io_name);
     server_log(CONFIG_LOG_NOTICE, "Server initialized");
@@ -389,7 +381,6 @@ static int serve(struct server *server, struct node *node, const struct config *
         if (!host_start(server, node->shards[i])) exit(1); /* the others run: nothing can be taken apart */
     while (shard_turn(first, 100000)) {
         if (!loaded && !load_is_under_way(node)) {
-            look_for_share(server, node, config);
             if (!export) end_loading(server, node, config, io);
             loaded = true;
         }

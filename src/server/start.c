@@ -298,8 +298,7 @@ static bool import_share(struct node *node, const struct config *config, char *e
     }
     const struct bitmap256 own = ranking_find_first((unsigned)share, ((UINT64_C(1) << count) - 1) << 1);
     node->loading.skipped = bitmap_without(bitmap_all(), own);
-    return load_begin(node, &load_rdb, &(struct load_file){.path = config->import_file.ptr}, 1, error,
-                      error_len);
+    return import_rdb_files(node, config->import_file.ptr, error, error_len);
 }
 
 /* Files keep their names while the command line has them, or warn_of_unread_aof() tells the user to put them

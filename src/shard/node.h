@@ -224,7 +224,6 @@ struct node_loading {
     _Atomic bool has_dots;       /* the files were a cluster member's; valid once loading has ended */
     _Atomic uint64_t read_bytes; /* by all of them */
     _Atomic uint64_t keys, expired_keys;
-    _Atomic int64_t newest_ms; /* wall clock: when the last change in the log was written; 0: there is none */
     _Atomic int64_t used_bytes; /* that the data took where it was saved, if the file tells */
     uint64_t total_bytes;       /* of the files */
     int64_t started_us, started_monotonic_us;

@@ -55,11 +55,6 @@ struct reply;
 struct store_peers {
     /* An increment is about to change the value of the key, or of this element. */
     void (*adds)(void *context, const struct entry *entry, struct slice element);
-    /* What the partition has of others, for its image; and from there, when it is loaded. `room`: for
-     * what the record refers to. */
-    void (*tell_heard)(void *context, const struct partition *partition, struct record *record,
-                       struct reply *room);
-    void (*hear)(void *context, const struct partition *partition, const struct record *record);
     /* An entry of a stream, named by its ID, is so new that others may still come before it. Those who wait
      * in this partition look again soon. */
     bool (*holds_back)(void *context, const struct entry *entry, struct slice id);

@@ -432,8 +432,8 @@ static void look_at_patterns(struct doctor_case *c, struct cluster *cluster)
 
 static void look_at_identity(struct doctor_case *c, const struct identity_shared *identity)
 {
-    c->is_unnamed = !identity->name[0] && c->peers;
-    c->is_newcomer = identity->name[0] && atomic_load(&identity->stage) != FOUNDING_MEMBER;
+    const enum founding_stage stage = atomic_load(&identity->stage);
+    c->is_newcomer = stage != FOUNDING_LOADING && stage != FOUNDING_MEMBER;
     c->split_since_us = atomic_load(&identity->split_since_us);
 }
 

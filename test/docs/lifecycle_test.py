@@ -16,8 +16,10 @@ from machines import DATA, Machines, fill  # noqa: E402
 from queries import call  # noqa: E402
 
 PAGE = 'docs/operate/lifecycle.md'
-STATUS, MIGRATE, BACKUP, RESTORE, RESTORE_AT, REMOVE, ROTATE, FINISH_ROTATION = (
+STATUS, MIGRATE, BACKUP, REMOVE, ROTATE, FINISH_ROTATION = (
     manual.block(PAGE, block.text) for block in manual.parse(PAGE, manual.read(PAGE)))
+RESTORE = manual.block('docs/operate/restoring.md', 'weft-admin restore backup')
+RESTORE_AT = manual.block('docs/operate/restoring.md', 'weft-admin restore --archive')
 DRY_RUN = manual.block('docs/start/migration.md', 'weft-admin')
 suite = admin.Suite('lifecycle')
 

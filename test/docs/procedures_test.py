@@ -1,5 +1,6 @@
 #!/usr/bin/python3
-"""Follows docs/reference/procedures.md on real nodes, and checks after each step that every node has all data."""
+"""Follows docs/reference/procedures.md and docs/operate/restoring.md on real nodes, and checks after each
+step that every node has all data."""
 import os
 import shutil
 import sys
@@ -40,8 +41,7 @@ def restore_a_backup_beside_an_archive(t):
         shutil.rmtree(os.path.join(s.dir, 'weft-data'))
     nodes.archive_in('empty')
     nodes[1].args += ['--import', backup]
-    for s in nodes.values():
-        s.start()
+    at_once(servers.Server.start, nodes.values())
     nodes.check_voters()
     nodes.check_data()
     del nodes[1].args[-2:]
@@ -55,8 +55,8 @@ def change_the_topology(t):
     nodes = Machines(t)
     fill(nodes.install(1, 'single').start())
     nodes.configure(1, 'consistent')
-    nodes[1].restart()
-    at_once(servers.Server.start, [nodes.install(node) for node in (2, 3)])
+    end(nodes[1], True)
+    at_once(servers.Server.start, [nodes[1], *(nodes.install(node) for node in (2, 3))])
     nodes.check_voters()
     nodes.check_data()
     for topology, patterns, copies in ('active-active', '', 3), ('partitioned', '', 2), ('consistent', '*', 3):

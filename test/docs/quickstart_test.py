@@ -211,7 +211,7 @@ def eviction(t, reader, directives):
     equal((int(info['maxmemory']), info['maxmemory_policy']), (4 << 30, 'allkeys-lfu'))
 
 
-@follows('docs/reference/procedures.md', 'weft-server /etc/weft/weft.conf --import /backup/backup')
+@follows('docs/operate/restoring.md', 'weft-server /etc/weft/weft.conf --import /backup/backup')
 def backup(t, reader, restore):
     start, save = restore.commands
     reader.write('etc/weft/weft.conf', 'repl-diskless-sync-delay 0\n')

@@ -18,7 +18,6 @@ import server as servers
 import topologies
 from cluster import Cluster, at_once, config_file, direct_members, member_args, restart_all
 from harness import Suite, equal, wait_until
-from homes import wait_said
 from queries import OK, fails, wait_info
 from relay import Network
 from shared_settings import SHARED, admitting, edit, values, wait_login
@@ -242,18 +241,10 @@ def a_member_starts_alone(t):
 
 def check_merge(t, name):
     with restarted(t, 2, name) as cluster:
-        if name.startswith('0.1.0/'):
-            wait_until(lambda: any(int(cluster.info(n)['cluster_returned_changes']) for n in (1, 2)), 20, 'the rejoin')
         cluster.wait_equal()
         for s in cluster.nodes.values():
             stored.assert_holds(s, beside(name, 'members-merged'))
     t.stop_all()
-
-
-@suite.test
-def members_of_0_1_0_merge_what_only_their_own_wal_has(t):
-    for _ in range(5):  # how the second member learns that the first has converted varies
-        check_merge(t, '0.1.0/member')
 
 
 @suite.test
@@ -366,10 +357,9 @@ def a_promoted_replica_still_refuses_sentinels(t):
 
 
 @suite.test
-def a_disk_from_before_an_import_is_still_refused(t):
+def a_cluster_that_was_restored_by_an_import_opens(t):
     for name in clusters('imported'):
         with stored.restarted(t, 3, name, ['--shards', 2, '--topology', 'active-active'], first=2) as cluster:
-            wait_said(cluster.add(3, awaits_data=False), b'This node is refused: most members')
             for node in 1, 2:
                 stored.assert_holds(cluster.nodes[node], name)
         t.stop_all()

@@ -281,7 +281,7 @@ SLOW = [
     waiting('procedures', 'test/docs/procedures_test.py --server {server} --shards 1',
             covers=('docs/reference/procedures.md',)),
     waiting('lifecycle', 'test/docs/lifecycle_test.py --server {server} --admin {admin} --shards 1',
-            covers=('docs/operate/lifecycle.md', 'tools/admin/')),
+            covers=('docs/operate/lifecycle.md', 'docs/operate/restoring.md', 'tools/admin/')),
     busy('quickstart', 'test/docs/quickstart_test.py --server {server} --admin {admin}', needs=PACKAGES,
          covers=('README.md', 'docs/develop/semantic-cache.md')),
     # home

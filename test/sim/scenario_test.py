@@ -71,14 +71,13 @@ def rare_exemptions_apply_and_are_counted():
     handover = ('options --plain --seed 1\nset nodes=2 factor=1 probes=yes log=always start_wait_ms=100 grace_ms=100\n'
                 'wait 11400\ndrain 1\nawait-move 1 5000\nwipe 2 0\nsay 1 CLUSTER DRAIN CANCEL\nwait 3000\n')
     copy = 'options --plain --seed 1\nset large=object home=all backlog_kb=100\nwipe 3 100\nwait 3000\n'
-    late_join = (SCENARIOS / 'new_disk_serves_alone.txt').read_text().replace('\nset ', '\nset causal=yes ')
     table = (ROOT / 'sim/oracle/exemptions.def').read_text()
 
     def is_counted(name, text, seed):
         status, output = play(text, '--seed', seed)
         assert status == 0, output
         return re.search(r'X\(%s, \w+, "(.*?)"' % name, table)[1] in output
-    for name, text in ('PROBE_LOST', handover), ('COST_MEMBER_SCANS', copy), ('LATE_JOIN', late_join):
+    for name, text in ('PROBE_LOST', handover), ('COST_MEMBER_SCANS', copy):
         assert any(is_counted(name, text, seed) for seed in range(1, SEEDS)), name
 
 

@@ -1,5 +1,6 @@
 """Runs the manual's backup and restore commands on a cluster with a replication factor, home keys and a witness."""
 import contextlib
+import glob
 import os
 import re
 import shlex
@@ -19,6 +20,10 @@ import manual  # noqa: E402
 
 HOLDERS, WITNESS = (1, 2, 3), 4
 LIBRARY = "#!lua name=kept\nredis.register_function('kept', function() return 7 end)"
+RESTORING = 'operate/restoring.md'
+OWN_FILE_ONLY = '''mv /var/lib/weft/weft-data /var/lib/weft/weft-data.before
+weft-server /etc/weft/weft.conf --import /backup/weft-$ID.rdb
+'''     # as the manuals of earlier releases say
 GOING_BACK = manual.block('docs/operate/upgrades.md', 'weft-server /etc/weft/weft.conf --export').text
 
 
@@ -71,22 +76,24 @@ def follow(cluster, node, script):
     for name, value in (('/etc/weft/weft.conf', s.config), ('/var/lib/weft', s.dir), ('/backup', cluster.backup),
                         ('$ID', str(node)), ('redis-cli', 'redis-cli -p %d' % s.port)):
         script = script.replace(name, value)
-    if start := re.search(r'(?m)^weft-server \S+ (--import \S+)\n', script):
+    if start := re.search(r'(?m)^weft-server \S+ (--import .+)\n', script):
         script = script.replace(start[0], '')
-        s.args += [] if node == WITNESS else start[1].split()
+        words = [] if node == WITNESS else start[1].split()
+        s.args += [name for word in words for name in sorted(glob.glob(word)) or [word]]
     script = script.replace('weft-server ' + s.config, shlex.join(s.command()))
     done = subprocess.run(['sh', '-ec', script], capture_output=True, timeout=PATIENCE_S)
     equal(done.returncode, 0, script + (done.stdout + done.stderr).decode())
 
 
-def restore_rdb_files(cluster, factor):
+def restore_rdb_files(cluster, factor, commands_of_release=None):
+    kept = {node: list(s.args) for node, s in cluster.nodes.items()}
     for node in cluster.nodes:
-        follow(cluster, node, commands('reference/procedures.md', 'Restore RDB files'))
+        follow(cluster, node, commands_of_release or commands(RESTORING, 'From the RDB files of all members'))
     start_all(cluster)
     cluster.settle(copies=factor)
     for node in HOLDERS:
-        equal(cluster.nodes[node].args[-2], '--import')
-        del cluster.nodes[node].args[-2:]
+        true('--import' in cluster.nodes[node].args, 'it has imported')
+        cluster.nodes[node].args = kept[node]
         cluster.restart(node)
     expect_restored(cluster, factor)
 
@@ -99,4 +106,4 @@ def go_back(t, older_server):
             follow(cluster, node, GOING_BACK)
         for s in cluster.nodes.values():
             s.binary = os.path.abspath(older_server)
-        restore_rdb_files(cluster, 1)
+        restore_rdb_files(cluster, 1, None if older_server == t.options.server else OWN_FILE_ONLY)

@@ -7,8 +7,9 @@ Each server gets a free port of its own, a private working folder, and its outpu
 up when its log says "Ready to accept connections" and it answers PING. stop() sends SIGTERM and demands an exit
 status of 0 and a log without a sanitizer's report; a server which died on its own fails the test that used it.
 
-weft runs with its default settings, except that DEBUG is enabled: it saves when it stops, and keeps a light load on one
-shard. A test that needs something else asks for it, with `--save ""` or `spread`.
+weft runs with its default settings, except that DEBUG is enabled and new nodes found their cluster without a wait: it
+saves when it stops, and keeps a light load on one shard.
+A test that needs something else asks for it, with `--save ""` or `spread`.
 
 The same class runs weft and any Redis-like peer; `is_weft` tells them apart (--version names the program).
 Servers are signalled by pid only. WEFT_TEST_PORT and WEFT_TEST_PORT_COUNT move the range of ports; WEFT_KEEP keeps the
@@ -128,6 +129,11 @@ def version(binary):
     return out.stdout.decode('utf-8', 'replace').strip().split('\n')[0]
 
 
+def has_founding_wait(binary):
+    found = re.search(r'weft\D*(\d+)\.(\d+)', version(binary), re.IGNORECASE)
+    return bool(found) and tuple(map(int, found.groups())) >= (0, 6)
+
+
 def find_reference():
     """The real server to compare with: WEFT_REFERENCE, else Redis 8.0 of tools/peers.sh, else an installed one."""
     if os.environ.get('WEFT_REFERENCE'):
@@ -196,6 +202,8 @@ class Server:
             words += ['--shards', str(self.shards)]
         if self.spread:
             words += ['--gather-clients', 'no']
+        if '--cluster-node-id' in self.args and has_founding_wait(self.binary):
+            words += ['--cluster-founding-wait-ms', '0']
         return words + self.args
 
     def launch(self):

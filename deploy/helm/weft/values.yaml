@@ -35,7 +35,7 @@ image:
 #   maxmemory-policy        noeviction: a full node rejects writes
 #   save                    3600 1, because the WAL has the changes in between; the server's default without a WAL, or
 #                           with save-rdb
-#   cluster-name            weft in a new cluster, so that an empty pod never serves alone. An upgrade keeps the name
+#   cluster-name            weft in a new cluster. An upgrade keeps the name
 #                           that is in use, or none
 #   cluster-start-wait-ms   60000, because DNS can take 30 seconds to learn a pod's address. Raise it if your DNS
 #                           caches longer, or if a missing key is worse than an unready pod

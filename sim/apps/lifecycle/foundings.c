@@ -2,8 +2,8 @@
 #include "sim/apps/lifecycle/foundings.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 
-#include "cluster/adopt/adoption.h"
 #include "sim/apps/home/home.h"
 #include "sim/apps/placement/placement.h"
 #include "sim/nemesis/nemesis.h"
@@ -16,14 +16,14 @@
 #define FAULTS_MAX 6
 #define FILE_NAME  "dump.rdb"
 #define ELEMENTS   3
-#define NAME       "--cluster-name simulated"
 
 /* The list `jobs`. */
 static const char standalone_file[] = "REDIS0009\xfe\0\1\4jobs\3\1x\1y\1z\xff\0\0\0\0\0\0\0\0";
 
 struct foundings {
     struct prng prng;
-    const char *options; /* NULL: the nodes have no name yet */
+    const char *options; /* of all nodes; or NULL */
+    char lone_options[64];
     bool is_checking, restores;
     struct process *keeper; /* it keeps its disk, and has the keys if there are any */
     bool has_keys, has_added_keys;
@@ -31,7 +31,7 @@ struct foundings {
     uint64_t id;                        /* of the first node that has served */
     int steps[RUN_NODES_MAX];
     struct process *mover; /* it has just taken a step */
-    struct process *stranded;
+    struct process *stranded, *lone;
 };
 
 static struct foundings *foundings_of(const struct run *run)
@@ -39,9 +39,11 @@ static struct foundings *foundings_of(const struct run *run)
     return run->states[CHECKER_FOUNDINGS];
 }
 
-const char *foundings_options(const struct run *run)
+const char *foundings_options(const struct process *process)
 {
-    return foundings_of(run) && foundings_of(run)->options ? foundings_of(run)->options : "";
+    const struct foundings *own = foundings_of(process->run);
+    if (!own) return "";
+    return own->lone == process ? own->lone_options : own->options ? own->options : "";
 }
 
 /* ---- the oracle ---- */
@@ -68,12 +70,12 @@ static void check_serving(struct process *process)
 static void on_step(struct process *process, int actor)
 {
     struct foundings *own = foundings_of(process->run);
-    if (!own->is_checking || actor != RUN_CLUSTER) return;
+    if (!own->is_checking || actor != RUN_CLUSTER || process == own->lone) return;
     const struct cluster *cluster = process->node->cluster;
-    const int step =
-        atomic_load(&cluster->identity.stage) + (int)adoption_phase(cluster) + process_serves(process);
+    const enum adoption_phase phase = atomic_load(&cluster->adoption.phase);
+    const int step = atomic_load(&cluster->identity.stage) + (int)phase + process_serves(process);
     own->started |= process_bit(process);
-    own->has_added_keys |= process == own->keeper && adoption_phase(cluster) >= ADOPTION_SPREADS;
+    own->has_added_keys |= process == own->keeper && phase == ADOPTION_DONE;
     if (step > own->steps[process->index]) own->mover = process;
     own->steps[process->index] = step;
     if (process_serves(process)) check_serving(process);
@@ -173,9 +175,8 @@ static void begin(struct run *run)
     const struct settings *s = &run->plan.settings;
     const struct process *late = draw_one_in(&own->prng, 2) ? draw_founder(run) : NULL;
     own->restores = s->archive && draw_one_in(&own->prng, 3);
-    own->options = s->archive && !own->restores ? NAME
-                       " --archive-url s3://bucket/founded?endpoint=http://store:9000"
-                                                : NAME;
+    if (s->archive && !own->restores)
+        own->options = "--archive-url s3://bucket/founded?endpoint=http://store:9000";
     own->keeper = draw_founder(run);
     own->has_keys = !own->restores && !s->witness && !draw_one_in(&own->prng, 3);
     run_note(run, "founding; node %d keeps its disk, %s keys", own->keeper->id,
@@ -197,13 +198,40 @@ static void strand_new_disk(struct run *run)
     check_keys(run);
 }
 
+static bool is_serving(const void *process)
+{
+    return process_serves(process);
+}
+
+static bool serves_the_cluster(const void *context)
+{
+    const struct process *process = context;
+    return process_serves(process) &&
+           atomic_load(&process->node->cluster->timeline) == foundings_of(process->run)->id;
+}
+
+static void let_new_disk_found_alone(struct run *run)
+{
+    struct foundings *own = foundings_of(run);
+    struct process *lone = own->lone = draw_founder(run);
+    snprintf(own->lone_options, sizeof own->lone_options, "--cluster-name - --cluster-seeds node-%d:7000",
+             lone->index);
+    replace_disk(lone, 0);
+    isolate(lone, OUTAGE_MS);
+    if (!run_await(run, OUTAGE_MS, is_serving, lone) || !run_await(run, FOUNDS_MS, serves_the_cluster, lone))
+        run_abort(run, ORACLE_FOUNDING, "node %d does not found a cluster alone, and give it up", lone->id);
+    if (own->has_keys && app_demand(lone, "LLEN jobs")->numbers[0] != ELEMENTS)
+        run_abort(run, ORACLE_FOUNDING, "node %d serves its new cluster without the keys", lone->id);
+    own->lone = nullptr;
+    check_keys(run);
+}
+
 void foundings_play(struct run *run)
 {
     struct foundings *own = foundings_of(run);
     const struct settings *s = &run->plan.settings;
     FOR_RUNNING(process, run) own->founders |= process_bit(process);
     if (!s->cluster || s->seeds || s->patterns || __builtin_popcountll(own->founders) < 2) return;
-    if (s->repeats) return; /* they begin clusters while seeds are away, which needs nodes without a name */
     plan_stream(&own->prng, &run->plan, "steps of foundings");
     memcpy(run->checkers,
            (const struct checker *[]){&apps_checker, &foundings_checker, &nemesis_checker, NULL},
@@ -214,7 +242,10 @@ void foundings_play(struct run *run)
     check_keys(run);
     set_standalone_file(own->keeper, false);
     /* With an archive, a node that is cut off may restore the cluster's data. */
-    if (!s->archive && s->factor != 1 && __builtin_popcountll(own->founders) > 2) strand_new_disk(run);
+    if (!s->archive && s->factor != 1 && __builtin_popcountll(own->founders) > 2) {
+        strand_new_disk(run);
+        if (!s->home) let_new_disk_found_alone(run); /* with home keys it would be its own home */
+    }
     own->is_checking = false;
     nemesis_heal(run);
 }

@@ -2,7 +2,6 @@
 #include "cluster/barrier/internal.h"
 
 #include "base/hash.h"
-#include "cluster/adopt/adoption.h"
 
 bool barrier_holds_placement(const struct cluster_thread *t)
 {
@@ -61,9 +60,8 @@ static void look_at_placement(struct cluster_thread *t, struct barrier_facts *fa
     const uint64_t term = atomic_load(&cluster->home.serving_term);
     if (has_home_keys) facts->placement = hash_bytes(keys->text.ptr, keys->text.len, term);
     facts->is_whole = cluster_takes_clients(cluster) && atomic_load(&cluster->wholeness.has_had_share);
-    facts->is_ready = facts->is_whole && adoption_phase(cluster) == ADOPTION_MEMBER && !t->stop_us &&
+    facts->is_ready = facts->is_whole && !t->stop_us &&
                       atomic_load(&cluster->wholeness.partitions) == WHOLENESS_WHOLE &&
-                      !atomic_load(&cluster->wholeness.has_met_nobody) &&
                       !atomic_load(&cluster->spread.moving) && !atomic_load(&cluster->spread.unserved) &&
                       (!has_home_keys || (term && !keys->has_moving));
     home_keys_release(keys);

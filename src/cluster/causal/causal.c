@@ -41,17 +41,14 @@ static void ask_round(struct cluster_link *link, uint64_t question)
     link_message_end(&link->out, begun);
 }
 
-/* A node that brings its data into the cluster is in order, but serves only once its peers have that. */
 static void take_ask_round(struct cluster_link *link, struct reader *reader)
 {
     const struct cluster_thread *t = link->thread;
-    const bool is_ordered = MUTANT(importer_counts_as_unordered) ? atomic_load(&t->shared->serves)
-                                                                 : t->causal->state == CAUSAL_ORDERED;
     const uint64_t question = read_varint(reader);
     size_t begun = peer_message_begin(link, LINK_ROUND);
     write_varint(&link->out, question);
     write_varint(&link->out, t->round + 1);
-    write_byte(&link->out, t->shared->is_causal && !is_ordered);
+    write_byte(&link->out, t->shared->is_causal && t->causal->state != CAUSAL_ORDERED);
     link_message_end(&link->out, begun);
     link->thread->wants_round = true;
 }
@@ -320,6 +317,12 @@ static int64_t due_us(const struct cluster_thread *t)
 {
     return cluster_poll_if(t, t->shared->is_causal &&
                                   (t->causal->state != CAUSAL_ORDERED || t->unapplied_bytes));
+}
+
+void causal_begin_again(struct cluster_thread *t)
+{
+    if (causal_stages(t)) enter(t, CAUSAL_CLOSING);
+    t->causal->has_served = false;
 }
 
 bool causal_stages(const struct cluster_thread *t)

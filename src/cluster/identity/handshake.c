@@ -11,46 +11,27 @@
 #define ALARM_US 10000000 /* members dial each other more often, even forgotten ones */
 
 struct split_state {
-    int64_t heard_us; /* from a node with `other_id` */
+    int64_t heard_us;    /* from a node with `other_id` */
+    bool is_former_peer; /* that node has the node ID of a member */
     uint64_t merged_id, merged_members;
 };
 
 /* ---- greetings ---- */
-
-/* Its report is a moment old, so it must not have received anything either. */
-static bool has_changes(const struct cluster_thread *t)
-{
-    if (!t->own->report || t->exchanges) return true;
-    for (const struct replog *log = t->all_logs; log; log = log->next)
-        if (log->received && log != t->own) return true;
-    const uint64_t messages = atomic_load(&t->shared->early_messages); /* they are no data */
-    if (t->own->received && (!messages || t->own->entries > messages)) return true;
-    const struct bitmap256 filled = wholeness_find_filled(t->own->report);
-    return !bitmap_is_empty(&filled);
-}
-
-/* It has never been a member, and takes any cluster's ID. Without a name a node serves after a timer, so
- * only what it has stored can tell. */
-static bool is_blank(const struct cluster_thread *t)
-{
-    const struct home_shared *home = &t->shared->home;
-    if (t->shared->identity.name[0]) return newcomer_is_blank(t);
-    if (t->status->is_returning && !wholeness_knows_nobody(t)) return false;
-    if (atomic_load(&home->is_loaded) && (home->loaded.term || atomic_load(&home->voters))) return false;
-    return !atomic_load(&t->shared->timeline) && !has_changes(t);
-}
 
 void identity_greet(struct cluster_link *link)
 {
     const struct cluster_thread *t = link->thread;
     const struct founding_state own = newcomer_state(t);
     link->own.timeline = atomic_load(&t->shared->timeline);
-    link->own.is_blank = is_blank(t);
-    link->own.identity = (struct identity_greeting){.founders = own.founders,
-                                                    .stage = own.stage,
-                                                    .flags = own.flags,
-                                                    .merged_id = t->split->merged_id,
-                                                    .merged_members = t->split->merged_members};
+    link->own.is_blank = newcomer_takes_any_id(t) || newcomer_is_vacant(t);
+    link->own.identity =
+        (struct identity_greeting){.source = own.source,
+                                   .partitions = own.partitions,
+                                   .founders = own.founders,
+                                   .stage = own.stage,
+                                   .flags = own.flags | (own.source ? FOUNDING_HAS_SOURCE : 0),
+                                   .merged_id = t->split->merged_id,
+                                   .merged_members = t->split->merged_members};
     memcpy(link->own.identity.name, t->shared->identity.name, CLUSTER_NAME_MAX);
 }
 
@@ -60,45 +41,31 @@ static bool is_valid(const struct identity_greeting *said)
            said->stage <= FOUNDING_MEMBER;
 }
 
-/* A node without a name counts as a member, so that a running cluster can be named node by node. */
 static struct founding_state read_state(const struct link_greeting *greeting)
 {
     const struct identity_greeting *said = &greeting->identity;
-    return (struct founding_state){.id = greeting->timeline,
+    struct founding_state state = {.id = greeting->timeline,
                                    .founders = said->founders,
                                    .node = (uint8_t)origin_node(greeting->origin),
-                                   .stage = said->name[0] ? said->stage : FOUNDING_MEMBER,
-                                   .flags = said->name[0] ? said->flags : FOUNDING_IS_READY};
+                                   .stage = said->stage,
+                                   .flags = said->flags,
+                                   .source = (uint32_t)said->source,
+                                   .partitions = said->partitions};
+    if (greeting->version >= PROTOCOL_0_6) return state;
+    /* In 0.5.0 a node without a name is always a member, and a source has no name. */
+    if (!said->name[0]) state.stage = FOUNDING_MEMBER;
+    if (!said->name[0]) state.flags = FOUNDING_IS_READY;
+    state.source = state.flags & FOUNDING_HAS_SOURCE ? UINT32_MAX : 0;
+    state.partitions = (struct bitmap256){};
+    return state;
 }
 
 /* ---- another ID ---- */
 
-static void warn_of_disk(struct cluster_thread *t, int error)
-{
-    cluster_complain(t, "This node cannot store the cluster's ID in `dir`: %s", strerror(-error));
-}
-
-static void end_join(struct cluster_thread *t, uint64_t former, int error)
-{
-    const uint64_t id = atomic_load(&t->shared->timeline);
-    char time[MOMENT_TEXT_MAX];
-    if (error)
-        warn_of_disk(t, error);
-    else if (timeline_restore_ms(id))
-        cluster_say(t, CONFIG_LOG_NOTICE, "Joining a cluster that was restored to %s",
-                    moment_write(timeline_restore_ms(id), time));
-}
-
-static void join(struct cluster_thread *t, uint64_t id)
-{
-    /* Until its home log is loaded, it may only seem to be blank. */
-    if (atomic_load(&t->shared->home.is_loaded)) cluster_change_timeline(t, id, false, end_join);
-}
-
 static void end_merge(struct cluster_thread *t, uint64_t former, int error)
 {
     if (error) {
-        warn_of_disk(t, error);
+        cluster_complain(t, "This node cannot store the cluster's ID in `dir`: %s", strerror(-error));
         return;
     }
     *t->split = (struct split_state){.merged_id = former, .merged_members = t->status->nodes};
@@ -133,6 +100,8 @@ static void raise_alarm(const struct cluster_link *link)
     if (is_new || theirs == atomic_load(&shared->other_id)) {
         atomic_store(&t->shared->barrier->forbids_merge, !barrier_may_link(&own_load, &their_load));
         t->split->heard_us = t->now_us;
+        t->split->is_former_peer =
+            t->status->nodes & ~node_id_bit(t->shared->node) & node_id_bit(origin_node(link->theirs.origin));
     }
     if (is_new) {
         atomic_store(&shared->other_id, theirs);
@@ -156,20 +125,19 @@ static void raise_alarm(const struct cluster_link *link)
             node, theirs);
 }
 
-/* The peer is a member. If two merges contradict each other, the lower ID stays. */
-static void meet_other_id(struct cluster_link *link)
+/* The peer is a member. If both are vacant, or two merges contradict each other, the lower ID stays. */
+static void meet_other_id(struct cluster_link *link, const struct founding_state *member)
 {
     struct cluster_thread *t = link->thread;
     const struct link_greeting *own = &link->own;
     const struct link_greeting *theirs = &link->theirs;
     const bool peer_follows = is_merged_by(theirs, own);
-    if (newcomer_is_blank(t)) return; /* it has chosen another member, or cannot store the ID */
-    if (is_blank(t))
-        join(t, theirs->timeline);
-    else if (is_merged_by(own, theirs) && identity_has_reached(t, FOUNDING_MEMBER) &&
-             (!peer_follows || theirs->timeline < own->timeline))
+    const bool is_lower = theirs->timeline < own->timeline;
+    if (newcomer_is_vacant(t) && (!theirs->is_blank || is_lower))
+        newcomer_begin_again(t, member);
+    else if (is_merged_by(own, theirs) && identity_is_member(t) && (!peer_follows || is_lower))
         merge(t, theirs->timeline);
-    else if (!theirs->is_blank && !peer_follows && admission_check_disks(link))
+    else if (!theirs->is_blank && !peer_follows)
         raise_alarm(link);
 }
 
@@ -192,7 +160,9 @@ static bool may_link(struct cluster_link *link)
                          theirs.node, name);
         return false;
     }
-    if (theirs.id != own.id && theirs.stage == FOUNDING_MEMBER) meet_other_id(link);
+    if (MUTANT(old_disk_is_admitted) && founding_may_link(&own, &theirs)) return true;
+    if (theirs.id != own.id && theirs.stage == FOUNDING_MEMBER && !newcomer_takes_any_id(link->thread))
+        meet_other_id(link, &theirs);
     return theirs.id == own.id && founding_may_link(&own, &theirs);
 }
 
@@ -203,6 +173,11 @@ bool identity_check(struct cluster_link *link)
     else if (!may_link(link))
         link_fail(link, CAUSE_NETWORK);
     return !link->has_failed;
+}
+
+bool identity_seems_replaced(const struct cluster_thread *t)
+{
+    return atomic_load(&t->shared->identity.split_since_us) && t->split->is_former_peer && !t->status->linked;
 }
 
 static void tick(struct cluster_thread *t)

@@ -1,29 +1,20 @@
 /* See admission.h. */
 #include "cluster/internal.h"
 
-#include "cluster/adopt/adoption.h"
-#include "persist/archive/word_file.h"
-#include "persist/wal/folder.h"
-
-#define IMPORTER_FILE     "importer"
 #define STAMP_ORIGIN_BITS 20
 #define SILENCE_US        2000000 /* two heartbeats */
 #define INPUT_MAX         (1U << 20)
 
 enum admission_message {
-    ADMISSION_IMPORTER,
+    ADMISSION_OF_0_5,   /* ignored */
     ADMISSION_QUESTION, /* to the linked process; it and the answer name the new one */
     ADMISSION_ANSWER,
     ADMISSION_REFUSAL, /* to the new process; it names the linked one */
 };
 
-enum stray { STRAY_NONE, STRAY_OLD_DISK, STRAY_DUPLICATE };
-
 struct admission_state {
     uint64_t stamp;
-    uint64_t importer; /* 0: none */
-    enum stray stray;
-    bool shares_settings;
+    bool is_stray, shares_settings;
 };
 
 static void send_message(struct cluster_link *link, enum admission_message kind, uint64_t stamp,
@@ -36,79 +27,15 @@ static void send_message(struct cluster_link *link, enum admission_message kind,
     link_message_end(&link->out, begun);
 }
 
-static void become_stray(struct cluster_thread *t, enum stray stray)
+static void become_stray(struct cluster_thread *t)
 {
-    t->admission->stray = stray;
+    t->admission->is_stray = true;
     for (struct cluster_link *link = t->links; link; link = link->next) link_fail(link, CAUSE_NETWORK);
 }
 
 bool admission_is_stray(const struct cluster_thread *t)
 {
-    return t->admission->stray != STRAY_NONE || t->status->refusal;
-}
-
-/* ---- old disks ---- */
-
-static void note_importer(struct cluster_thread *t, uint64_t stamp)
-{
-    if (stamp <= t->admission->importer) return;
-    t->admission->importer = stamp;
-    t->has_unsaved_table = true;
-}
-
-void admission_load(struct cluster_thread *t)
-{
-    char directory[LOG_PATH_MAX];
-    uint64_t stamp = 0;
-    const int error =
-        cluster_find_directory(t, directory) ? word_file_load(t->io, directory, IMPORTER_FILE, &stamp) : 0;
-    if (error)
-        cluster_say(t, CONFIG_LOG_WARNING, "Cannot read %.300s/" IMPORTER_FILE ": %s. Peers will supply it",
-                    directory, strerror(-error));
-    note_importer(t, stamp);
-    if (atomic_load(&t->shared->adoption->data) == ADOPTION_PLAIN) note_importer(t, t->admission->stamp);
-}
-
-uint64_t admission_importer(const struct cluster_thread *t)
-{
-    return t->admission->importer;
-}
-
-int admission_store(struct io *io, const char *directory, uint64_t importer)
-{
-    return importer ? word_file_store(io, directory, IMPORTER_FILE, importer) : 0;
-}
-
-static void tell_importer(struct cluster_link *link)
-{
-    const uint64_t importer = link->thread->admission->importer;
-    if (LIKELY(link->admission.told_importer == importer)) return;
-    link->admission.told_importer = importer;
-    send_message(link, ADMISSION_IMPORTER, importer, 0);
-}
-
-/* A process that both tables name was not replaced: it has met both nodes, as when a new cluster forms from
- * parts that have each served alone. */
-static int count_replaced(const struct link_greeting *node, const struct link_greeting *peer)
-{
-    const uint64_t common = node->admission.members & peer->admission.members;
-    int count = 0;
-    for (unsigned id = 0; id < ORIGIN_NODES; id++)
-        count += common & node_id_bit(id) && id != origin_node(node->origin) &&
-                 (node->admission.processes[id] != peer->admission.processes[id] ||
-                  MUTANT(forming_cluster_refuses_node));
-    return count;
-}
-
-/* A minority that imports a file while it is cut off merges with its cluster instead. So does a majority
- * that has only lost its disks, as the old one may then have the only data. */
-static bool is_old_disk(const struct link_greeting *node, const struct link_greeting *peer)
-{
-    if (MUTANT(old_disk_is_admitted)) return false;
-    const struct admission_greeting *old = &node->admission;
-    const struct admission_greeting *restored = &peer->admission;
-    return old->cluster_id && old->cluster_id < restored->cluster_id && old->importer < restored->importer &&
-           2 * count_replaced(node, peer) > __builtin_popcountll(old->members);
+    return t->admission->is_stray || t->status->refusal;
 }
 
 /* ---- duplicate IDs ---- */
@@ -194,14 +121,7 @@ static void open_vetted_links(struct cluster_thread *t)
 
 void admission_greet(struct cluster_link *link)
 {
-    const struct cluster_thread *t = link->thread;
-    const struct member_table *table = &t->status->table;
-    link->own.admission = (struct admission_greeting){.stamp = t->admission->stamp,
-                                                      .importer = t->admission->importer,
-                                                      .cluster_id = table->cluster_id,
-                                                      .members = t->status->nodes};
-    for (unsigned id = 0; id < ORIGIN_NODES; id++)
-        link->own.admission.processes[id] = (uint16_t)(table->entries[id].origin / ORIGIN_NODES);
+    link->own.admission.stamp = link->thread->admission->stamp;
 }
 
 /* The membership closes a link to this process itself, or to whoever has inherited a member's address. */
@@ -213,22 +133,6 @@ static bool is_misdialled(const struct cluster_link *link)
            (theirs->wanted && theirs->wanted != own->node);
 }
 
-bool admission_check_disks(struct cluster_link *link)
-{
-    if (is_misdialled(link)) return true;
-    if (is_old_disk(&link->own, &link->theirs)) {
-        become_stray(link->thread, STRAY_OLD_DISK);
-        return false;
-    }
-    if (!is_old_disk(&link->theirs, &link->own)) return true;
-    cluster_complain(link->thread,
-                     "Node %u is not linked: its data is from before this cluster was restored from a file. "
-                     "Stop that node and empty its data directory",
-                     link->theirs.node);
-    link_fail(link, CAUSE_NETWORK);
-    return false;
-}
-
 bool admission_check_id(struct cluster_link *link)
 {
     struct cluster_thread *t = link->thread;
@@ -236,7 +140,7 @@ bool admission_check_id(struct cluster_link *link)
     if (link->theirs.node != link->own.node) return ask_incumbent(link);
     report_duplicate(t);
     if (t->status->state != MEMBERSHIP_SERVING && link->theirs.admission.stamp < t->admission->stamp)
-        become_stray(t, STRAY_DUPLICATE);
+        become_stray(t);
     link_fail(link, CAUSE_NETWORK);
     return false;
 }
@@ -252,7 +156,7 @@ static void take_message(struct cluster_link *link, struct reader *reader)
     reader_require(reader, kind <= ADMISSION_REFUSAL);
     if (reader->failed || t->stop_us) return; /* a process that stops leaves its ID to the next */
     switch ((enum admission_message)kind) {
-    case ADMISSION_IMPORTER: note_importer(t, stamp); break;
+    case ADMISSION_OF_0_5: break;
     case ADMISSION_QUESTION:
         /* An older one may be this node's last process, whose handshake was delayed. */
         if (stamp > t->admission->stamp) report_duplicate(t);
@@ -262,7 +166,7 @@ static void take_message(struct cluster_link *link, struct reader *reader)
     case ADMISSION_REFUSAL:
         report_duplicate(t);
         link_fail(link, CAUSE_DUPLICATE_ID);
-        if (stamp < t->admission->stamp) become_stray(t, STRAY_DUPLICATE);
+        if (stamp < t->admission->stamp) become_stray(t);
         break;
     }
 }
@@ -271,11 +175,7 @@ static void tick(struct cluster_thread *t)
 {
     open_vetted_links(t);
     if (t->status->refusal) cluster_complain(t, "%s", t->status->refusal);
-    if (t->admission->stray == STRAY_OLD_DISK)
-        cluster_complain(t,
-                         "This node is refused: most members of its cluster were restored from a file, and "
-                         "its data would undo that. Stop it, and start it with an empty data directory");
-    if (t->admission->stray != STRAY_DUPLICATE) return;
+    if (!t->admission->is_stray) return;
     t->duplicate_id_us = t->now_us;
     cluster_complain(t, "This node is refused: a running member has its cluster-node-id. Restart it with "
                         "another ID, or after that member has stopped");
@@ -296,9 +196,4 @@ static void free_input(struct cluster_link *link)
 
 const struct cluster_protocol admission_protocol = {PROTOCOL_STATE(admission),
                                                     .messages = {{LINK_ADMISSION, .read = take_message}},
-                                                    .start = start,
-                                                    .tick = tick,
-                                                    .link_opened =
-                                                        tell_importer, /* before the member table */
-                                                    .link_closed = free_input,
-                                                    .fill = tell_importer};
+                                                    .start = start, .tick = tick, .link_closed = free_input};

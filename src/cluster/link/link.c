@@ -25,7 +25,6 @@
 #include <stdio.h>
 
 #include "base/span.h"
-#include "cluster/adopt/adoption.h"
 #include "cluster/barrier/barrier.h"
 #include "cluster/link/refusal.h"
 #include "io/unsent.h"
@@ -384,8 +383,6 @@ static bool take_greeting(struct cluster_link *link, struct slice body)
 /* Anybody may connect, so this is reported only on the side that has dialled. */
 static void take_hello(struct cluster_link *link, struct slice body)
 {
-    if (!link->is_sending && !buffer_len(&link->out) && adoption_answer(link->thread, body, &link->out))
-        return; /* the other side hangs up */
     if (take_greeting(link, body)) {
         greet(link);
         link->state = LINK_PROVING;
@@ -430,7 +427,6 @@ static void take_proof(struct cluster_link *link, struct slice given)
         send_more(link); /* even if the link is refused below: the peer is to see why */
     }
     if (!identity_check(link)) return;
-    if (!admission_check_disks(link)) return; /* first: an old disk may have had more loads */
     if (!barrier_check_greeting(link)) return;
     if (admission_check_id(link)) link_introduce(link);
 }

@@ -12,41 +12,40 @@
 
 /* The head, and the kinds up to REFUSAL, are the same in all versions. */
 enum link_message {
-    LINK_HELLO = 1,      /* greeting (link.c) */
-    LINK_CHALLENGE,      /* greeting | proofs */
-    LINK_PROOF,          /* proof */
-    LINK_REFUSAL = 5,    /* text */
-    LINK_STANDINGS = 31, /* the answer to a survey (adopt/survey.h) */
-    LINK_BLOCK = 32,     /* other messages, compressed (base/squeeze.h); they may go on in the next block */
-    LINK_CLOCK,          /* a reading (clock.c) */
-    LINK_GOSSIP,         /* state u8 | member table */
-    LINK_FOLLOW = 36,    /* alias | position | received: send the frames after it, and the reports */
-    LINK_UNFOLLOW,       /* alias */
-    LINK_FRAME,          /* stream/frame.h */
-    LINK_GAP,            /* alias | position | last message: no frames up to it will come */
-    LINK_REPORT,         /* stream/vectors.h */
-    LINK_ASK,            /* position: acknowledge the sender's frames up to it without delay */
-    LINK_ACK,            /* position: the receiver's frames up to it are complete */
-    LINK_PARCEL,         /* kind u8 | partition u8 | exchange | bytes (repair/parcel.h) */
-    LINK_REPAIRED,       /* the sender has ended a repair from the receiver */
-    LINK_SUBSCRIBERS,    /* stream/subscribers.c */
-    LINK_ASK_ROUND,      /* question: begin a report without delay */
-    LINK_ROUND,          /* question | round | is catching up u8: the first report that begins after it */
-    LINK_PART_FRAME,     /* the partitions whose changes are left out, 32 bytes | frame */
-    LINK_TAKEN,          /* round | partitions, 32 bytes: the sender has stored what that report has sealed */
-    LINK_REQUESTS,       /* lane u8 | forwarded commands (transit.h, forward/internal.h) */
-    LINK_REPLIES,        /* lane u8 | their replies */
-    LINK_CLAIMS,         /* hash u64 | key, for each sample (home/claims.h) */
-    LINK_HOT,            /* hot/subscriptions.h */
-    LINK_SOURCES,        /* function libraries or scripts (shard/sources.c) */
-    LINK_LEASE,          /* home/lease/lease.h */
-    LINK_HOME,           /* home/internal.h */
-    LINK_PATTERNS,       /* home/settings.h */
-    LINK_MOVE,           /* home/shard/move.h */
-    LINK_ASK_SYNC,       /* stream/wal_sync.h */
-    LINK_SYNCED,         /* position | home term u64 | home index */
-    LINK_BACKLOG,        /* alias | position: the frames up to it are older than the receiver's LINK_FOLLOW */
-    LINK_HOME_PIECE,     /* the next bytes of a channel (channels.h) */
+    LINK_HELLO = 1,   /* greeting (link.c) */
+    LINK_CHALLENGE,   /* greeting | proofs */
+    LINK_PROOF,       /* proof */
+    LINK_REFUSAL = 5, /* text */
+    LINK_BLOCK = 32,  /* other messages, compressed (base/squeeze.h); they may go on in the next block */
+    LINK_CLOCK,       /* a reading (clock.c) */
+    LINK_GOSSIP,      /* state u8 | member table */
+    LINK_FOLLOW = 36, /* alias | position | received: send the frames after it, and the reports */
+    LINK_UNFOLLOW,    /* alias */
+    LINK_FRAME,       /* stream/frame.h */
+    LINK_GAP,         /* alias | position | last message: no frames up to it will come */
+    LINK_REPORT,      /* stream/vectors.h */
+    LINK_ASK,         /* position: acknowledge the sender's frames up to it without delay */
+    LINK_ACK,         /* position: the receiver's frames up to it are complete */
+    LINK_PARCEL,      /* kind u8 | partition u8 | exchange | bytes (repair/parcel.h) */
+    LINK_REPAIRED,    /* the sender has ended a repair from the receiver */
+    LINK_SUBSCRIBERS, /* stream/subscribers.c */
+    LINK_ASK_ROUND,   /* question: begin a report without delay */
+    LINK_ROUND,       /* question | round | is catching up u8: the first report that begins after it */
+    LINK_PART_FRAME,  /* the partitions whose changes are left out, 32 bytes | frame */
+    LINK_TAKEN,       /* round | partitions, 32 bytes: the sender has stored what that report has sealed */
+    LINK_REQUESTS,    /* lane u8 | forwarded commands (transit.h, forward/internal.h) */
+    LINK_REPLIES,     /* lane u8 | their replies */
+    LINK_CLAIMS,      /* hash u64 | key, for each sample (home/claims.h) */
+    LINK_HOT,         /* hot/subscriptions.h */
+    LINK_SOURCES,     /* function libraries or scripts (shard/sources.c) */
+    LINK_LEASE,       /* home/lease/lease.h */
+    LINK_HOME,        /* home/internal.h */
+    LINK_PATTERNS,    /* home/settings.h */
+    LINK_MOVE,        /* home/shard/move.h */
+    LINK_ASK_SYNC,    /* stream/wal_sync.h */
+    LINK_SYNCED,      /* position | home term u64 | home index */
+    LINK_BACKLOG,     /* alias | position: the frames up to it are older than the receiver's LINK_FOLLOW */
+    LINK_HOME_PIECE,  /* the next bytes of a channel (channels.h) */
     LINK_COMMANDS_PIECE,
     LINK_LARGE_PIECE,
     LINK_TUNNEL_PIECE,

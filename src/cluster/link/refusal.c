@@ -15,7 +15,7 @@
 
 static_assert(sizeof TO_OLD_RELEASE <= LOGGED_MAX, "the advice is logged whole");
 
-bool refusal_is_old_greeting(struct slice hello)
+static bool is_old_greeting(struct slice hello)
 {
     uint16_t version;
     if (hello.len < sizeof version) return false;
@@ -25,7 +25,7 @@ bool refusal_is_old_greeting(struct slice hello)
 
 void refusal_write(struct slice hello, struct buffer *out)
 {
-    const struct slice reason = refusal_is_old_greeting(hello) ? SLICE(TO_OLD_RELEASE) : SLICE(TO_OTHERS);
+    const struct slice reason = is_old_greeting(hello) ? SLICE(TO_OLD_RELEASE) : SLICE(TO_OTHERS);
     const size_t begun = link_message_begin(out, LINK_REFUSAL);
     buffer_append(out, reason.ptr, reason.len);
     link_message_end(out, begun);

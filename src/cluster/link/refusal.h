@@ -8,8 +8,6 @@
 #include "base/buffer.h"
 #include "base/slice.h"
 
-/* `hello` is the body of a LINK_HELLO of any release. True: its newest protocol is below PROTOCOL_OLDEST. */
-bool refusal_is_old_greeting(struct slice hello);
 /* Appends the whole message that refuses `hello`. */
 void refusal_write(struct slice hello, struct buffer *out);
 /* For the body of a LINK_REFUSAL: has a release up to 0.4.0 sent it? */

@@ -56,9 +56,19 @@ static void load(struct membership *m, const struct membership_event *event)
     for (unsigned i = 0; i < m->options.seed_count; i++) m->targets[FIRST_SEED + i].reached_ms = m->now_ms;
     /* Replaying the WAL can fill the side table, and no member has had a chance to confirm anything yet. */
     for (unsigned node = 0; node < ORIGIN_NODES; node++) m->confirmed_ms[node] = m->now_ms;
-    m->start_ends_ms = m->now_ms + m->options.start_wait_ms - event->waited_ms;
+    m->start_ends_ms = m->now_ms + m->options.start_wait_ms;
     m->restorers = event->restorers & ~node_bit(own_node(m));
     enter(m, event->waits_for_data ? MEMBERSHIP_WAITING : MEMBERSHIP_SEEKING);
+}
+
+/* Its table has nothing that another cluster should take. */
+static void vacate(struct membership *m)
+{
+    CHECK(!m->status.linked);
+    m->status.state = MEMBERSHIP_SEEKING;
+    m->status.table.cluster_id = m->status.table.factor_version = m->status.table.factor = 0;
+    m->start_ends_ms = m->now_ms + m->options.start_wait_ms;
+    m->generation++;
 }
 
 static bool lacks_site(const struct membership *m)
@@ -398,6 +408,7 @@ static void handle(struct membership *m, const struct membership_event *event)
             report(m, CAUSE_BAD_HOST, 0, NULL);
         break;
     case ON_LOADED: load(m, event); break;
+    case ON_VACATED: vacate(m); break;
     case ON_FORGET: forget(m, event->node); break;
     case ON_FACTOR: change_factor(m, (uint8_t)event->factor); break;
     case ON_DRAIN: m->status.drains = event->drains; break;

@@ -16,7 +16,7 @@
  *     LOADING   has no links.
  *     WAITING   never serves for lack of peers: its archive says that another member has the data.
  *     SEEKING   has no open link, JOINING has one. With no other seed or member there is nobody to wait for.
- *     SERVING   is final. It does not begin while a member or seed runs a release that is too old to be
+ *     SERVING   is final, but for ON_VACATED. It does not begin while a member or seed runs a release that is too old to be
  *               linked: the cluster would split, and a rolling upgrade would stop the nodes with the data.
  *               Nor does it begin while the caller says that the node lacks data.
  *
@@ -135,14 +135,14 @@ struct membership_hello {
 enum membership_event_kind {
     ON_TICK,
     ON_ANNOUNCE, /* address: this node's; at the start, and when it changes. The host may be empty */
-    ON_LOADED,   /* table: as saved, or empty; waits_for_data; waited_ms: of the start wait; restorers. Again
-                      if the archive is restored later */
-    ON_MEET,     /* address */
-    ON_FORGET,   /* node */
-    ON_FACTOR,   /* factor: an operator sets the cluster's replication factor */
-    ON_DRAIN,    /* drains */
-    ON_REUSE,    /* origin: this process reuses it */
-    ON_LEAVE,    /* this node stops for good: it forgets itself */
+    ON_LOADED, /* table: as saved, or empty; waits_for_data; restorers. Again if the archive is restored later */
+    ON_VACATED,    /* it has served alone, and is to join another cluster (identity/identity.h) */
+    ON_MEET,       /* address */
+    ON_FORGET,     /* node */
+    ON_FACTOR,     /* factor: an operator sets the cluster's replication factor */
+    ON_DRAIN,      /* drains */
+    ON_REUSE,      /* origin: this process reuses it */
+    ON_LEAVE,      /* this node stops for good: it forgets itself */
     ON_RENUMBERED, /* origin: the answer to DO_RENUMBER */
     ON_ACCEPTED,   /* a connection has come in; without a DO_ADMIT in return, close it */
     ON_TUNNEL,     /* node: open a tunnel to it; 0: a peer opens one. DO_TUNNEL follows, or nothing */
@@ -168,7 +168,7 @@ struct membership_event {
     int64_t now_ms; /* monotonic; a step back counts as no time, and a leap as one second */
     uint64_t link, origin, position, bytes, backlog_bytes;
     uint64_t restorers; /* node IDs: it does not serve before it has had a link to each */
-    int64_t lag_ms, waited_ms;
+    int64_t lag_ms;
     unsigned node, factor;
     bool waits_for_data, drains;
     /* Of every event (wholeness/wholeness.h): the node must not begin to serve; nor without a link to

@@ -2,7 +2,6 @@
 #include "cluster/origins/reuse.h"
 
 #include "base/mark.h"
-#include "cluster/adopt/adoption.h"
 #include "cluster/internal.h"
 #include "crdt/lattice/vector.h"
 #include "crdt/partition/derived.h"
@@ -103,8 +102,7 @@ static bool is_wanted(const struct cluster_thread *t)
     if (t->reuse->has_own_dots || t->stop_us) return false;
     return has_claimed(t) ||
            (atomic_load(&cluster->crdt.origins.kept) >= cluster->origins_kept && t->reuse->pool >= POOL_MIN &&
-            t->reuse->pool >= cluster->origins_kept / POOL_SHARE &&
-            adoption_phase(cluster) == ADOPTION_MEMBER);
+            t->reuse->pool >= cluster->origins_kept / POOL_SHARE);
 }
 
 static bool is_pending(const struct cluster_thread *t)

@@ -1,7 +1,6 @@
 /* Decides what this node does with each partition, and carries that out. See spread.h. */
 #include "cluster/internal.h"
 
-#include "cluster/adopt/adoption.h"
 #include "cluster/barrier/barrier.h"
 #include "cluster/origins/reuse.h"
 
@@ -44,7 +43,6 @@ static void look_at_members(struct cluster_thread *t, struct spread_view *view)
     view->draining = nodes_with(table, MEMBER_IS_DRAINING) & view->members;
     view->witnesses = nodes_with(table, MEMBER_IS_WITNESS) & view->members;
     view->started = nodes_with(table, MEMBER_IS_SERVING) & view->members & ~self;
-    view->also_held = t->shared->is_causal ? bitmap_all() : adoption_needs(t->shared);
     for (const struct replog *log = t->all_logs; log; log = log->next)
         if (log != t->own && log->report && log->origin == t->origins[log->node]) view->logs[log->node] = log;
     for (const struct cluster_link *link = t->links; link; link = link->next)
@@ -214,7 +212,7 @@ static bool step_partition(struct cluster_thread *t, const struct spread_view *v
     const uint64_t self = node_id_bit(t->shared->node);
     place->assigned = ranking_holders(&spread->ranking, p, view->eligible, t->status->table.factor);
     place->assigned &= ~spares_find_declined(t, view, p, place->assigned);
-    if (bitmap_has(&view->also_held, p)) place->assigned |= self;
+    if (t->shared->is_causal) place->assigned |= self;
     struct holding_facts facts = {.is_assigned = place->assigned & self,
                                   .has_started = t->status->state == MEMBERSHIP_SERVING,
                                   .has_data = t->own->report->parts[p].seen.len != 0,
@@ -335,8 +333,6 @@ static void spread_step(struct cluster_thread *t)
     if (spread->is_partial) handover_step(t);
     if (spread->is_due && t->now_us >= spread->stepped_us + STEP_GAP_US) spread_decide(t);
     if (spread->wants_origin) take_new_origin(t);
-    if (spread->owes_serve && bitmap_covers(spread->serves, adoption_needs(t->shared)))
-        cluster_serve(t, true);
 }
 
 /* While all hold everything, only the links change the map without a change of the member table. */

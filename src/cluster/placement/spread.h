@@ -88,7 +88,6 @@ struct spread {
     bool is_partial, has_started;
     bool wants_origin; /* a partition cannot get back the writes that this node has dropped with it */
     bool is_due;       /* something has happened that may move a partition */
-    bool owes_serve;   /* the node waits for the partitions to which it adds data of its own */
     bool may_divert;   /* cluster-forward-when-unfit */
     bool shows_slots;  /* cluster-enabled */
     int64_t stepped_us, patience_us, unserved_since_us;

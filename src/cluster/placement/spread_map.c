@@ -189,7 +189,8 @@ void spread_map_publish(struct cluster_thread *t, const struct spread_counts *co
     say_changes(t, counts, unserved);
     if (spread->has_started || spread->is_partial)
         t->host.set_extent(t->host.context,
-                           !bitmap_covers(spread->serves, bitmap_all()) || t->wholeness.notice.creditors);
+                           !bitmap_covers(spread->serves, bitmap_all()) || t->wholeness.notice.creditors,
+                           &t->wholeness.notice.whole);
     atomic_store(&shared->factor, t->status->table.factor);
     atomic_store(&shared->assigned, counts->assigned);
     atomic_store(&shared->served, bitmap_count(&spread->serves));

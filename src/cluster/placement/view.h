@@ -11,7 +11,6 @@ struct replog;
 struct spread_view {
     uint64_t members, draining, witnesses, eligible;
     uint64_t linked, heard, started;
-    struct bitmap256 also_held;              /* by this node, whatever the ranking says */
     const struct replog *logs[ORIGIN_NODES]; /* of their present origins; NULL: it has not reported */
 };
 

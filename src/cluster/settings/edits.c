@@ -395,8 +395,7 @@ static enum contact find_contact(const struct shard *shard, const struct setting
         if (node != settings->node && (cluster_has_member(cluster, node) || is_recalled))
             others |= node_id_bit(node);
     }
-    const bool is_only_member =
-        !others && peers_state(shard)->has_served && !atomic_load(&cluster->wholeness.has_met_nobody);
+    const bool is_only_member = !others && peers_state(shard)->has_served;
     if (!heard) return is_only_member ? CONTACT_SOME : CONTACT_NONE;
     /* Before it serves it may not know all members. */
     if (!(others & ~heard)) return peers_state(shard)->has_served ? CONTACT_ALL : CONTACT_SOME;

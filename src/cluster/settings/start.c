@@ -255,8 +255,9 @@ bool settings_delays(const struct shard *shard, const struct session *session, c
 const char *settings_refuse(const struct shard *shard, const struct session *session,
                             const struct command *command)
 {
+    const enum founding_stage stage = atomic_load(&shard_node(shard)->cluster->identity.stage);
     if (command->flags & COMMAND_SUBSCRIBER || !settings_delays(shard, session, command)) return NULL;
-    if (atomic_load(&shard_node(shard)->cluster->identity.stage) == FOUNDING_NEW)
+    if (stage != FOUNDING_LOADING && stage < FOUNDING_JOINING)
         return "LOADING This node is not a member of a cluster yet. See cluster_waits_for in INFO cluster";
     if (!atomic_load(&settings_of(shard)->is_overdue)) return NULL;
     return "LOADING This node has no password, and waits to hear from a member whether its cluster has one";

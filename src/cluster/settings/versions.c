@@ -23,13 +23,13 @@ bool versions_user_has_new_word(const struct acl_user *user, char word[NEW_WORD_
 
 /* ---- members ---- */
 
-/* One that could be linked. A node that has started empty and reached none of its seeds cannot tell. */
+/* One that could be linked. A node that is no member yet cannot tell. */
 static bool may_have_old_member(const struct shard *shard)
 {
     const struct cluster *cluster = shard_node(shard)->cluster;
     if (atomic_load(&cluster->shares_new_word)) return false;
     return atomic_load(&cluster->protocol) < PROTOCOL_NEWEST ||
-           atomic_load(&cluster->wholeness.has_met_nobody);
+           atomic_load(&cluster->identity.stage) != FOUNDING_MEMBER;
 }
 
 /* Returns 0 if this node knows no other member. */

@@ -53,7 +53,7 @@ void cmd_cluster_meet(struct command_context *ctx)
         reply_error(ctx->reply, "ERR Invalid node address specified");
         return;
     }
-    if (cluster->identity.name[0] && atomic_load(&cluster->identity.stage) < FOUNDING_JOINING) {
+    if (atomic_load(&cluster->identity.stage) < FOUNDING_JOINING) {
         reply_error(
             ctx->reply,
             "ERR This node is no member yet. Send CLUSTER MEET to a member, with this node's address");
@@ -95,14 +95,17 @@ void cmd_cluster_create(struct command_context *ctx)
     char why[IDENTITY_WAIT_TEXT];
     if (!cluster) return;
     const struct identity_wait wait = atomic_load(&cluster->identity.wait);
-    if (!cluster->identity.name[0]) {
-        reply_error(ctx->reply, "ERR This node has no cluster-name, so it serves without CLUSTER CREATE");
-    } else if (wait.reason == FOUNDING_WAITS_FOR_NOTHING) {
+    if (atomic_load(&cluster->identity.stage) == FOUNDING_MEMBER) {
         reply_error(ctx->reply, "ERR This node is a member of a cluster already");
     } else if (wait.reason == FOUNDING_WAITS_FOR_LOADING) {
         reply_errorf(ctx->reply, "LOADING %s", identity_describe_wait(cluster, why));
-    } else if (wait.reason == FOUNDING_WAITS_FOR_MEMBER || wait.reason == FOUNDING_CANNOT_STORE) {
+    } else if (wait.reason == FOUNDING_WAITS_FOR_MEMBER || wait.reason == FOUNDING_WAITS_FOR_SAVING ||
+               wait.reason >= FOUNDING_SOURCE_IS_REFUSED) {
         reply_errorf(ctx->reply, "ERR %s", identity_describe_wait(cluster, why));
+    } else if (!wait.may_force) {
+        reply_error(ctx->reply,
+                    "ERR The cluster would lack data: a seed has some or is still loading, or this "
+                    "node has only an import-share. Send the command to a node with all the data");
     } else {
         atomic_store(&cluster->identity.wants_creation, true);
         cluster_wake(cluster);

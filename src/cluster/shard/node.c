@@ -3,7 +3,6 @@
 
 #include <stdio.h>
 
-#include "cluster/adopt/shard/service.h"
 #include "cluster/home/shard/service.h"
 #include "config/config_text.h"
 #include "persist/shard/persist.h"
@@ -58,9 +57,12 @@ static void say(void *context, enum config_log level, const char *sentence)
     if (node->host.log) node->host.log(node->host.context, level, sentence);
 }
 
-static void set_extent(void *context, bool is_share)
+static void set_extent(void *context, bool is_share, const struct bitmap256 *whole)
 {
-    struct log *log = ((const struct node *)context)->log;
+    const struct node *node = context;
+    struct log *log = node->log;
+    for (size_t i = 0; log && i < ARRAY_LEN(whole->words); i++)
+        atomic_store(&node->found->share[i], whole->words[i]);
     const enum log_extent extent = is_share ? LOG_EXTENT_SHARE : LOG_EXTENT_WHOLE;
     if (log && atomic_exchange(&log->extent, extent) != extent) log_wake(log);
 }
@@ -275,7 +277,7 @@ bool peers_open(struct node *node, const struct config *config, char *error, siz
     node->subscribers = node->cluster->subscribers;
     peers_configure(node, config);
     snprintf(error, error_len, "no memory or address space for the cluster");
-    return create_crdts(node) && home_open(node, config) && adopt_open(node->cluster);
+    return create_crdts(node) && home_open(node, config);
 }
 
 void peers_stop(struct node *node)
@@ -297,7 +299,6 @@ void peers_close(struct node *node)
         buffer_free(&cluster->archive_vectors.seen[p]);
         crdt_destroy(cluster->partitions[p].crdt);
     }
-    adopt_close(cluster);
     home_close(node);
     cluster_destroy(cluster);
     node->cluster = NULL;

@@ -321,16 +321,17 @@ static bool reserve(const struct shard *shard, const struct session *session,
 }
 
 /* Before the partition's first visit an eviction would leave no note, and look like a removal.
- * Data without dots may go: it waits for that visit until its turn to be adopted. */
+ * Data without dots may go: it waits for that visit until its cluster is founded. */
 static bool may_evict(const struct shard *shard, const struct partition *partition)
 {
-    const struct cluster *cluster = shard_node(shard)->cluster;
+    struct cluster *cluster = shard_node(shard)->cluster;
     if (!cluster || LIKELY(cluster->partitions[partition->id].is_active) || partition->has_one_writer)
         return true;
     struct buffer seen = {0};
     crdt_export_seen(cluster->partitions[partition->id].crdt, &seen);
     const bool has_dots = seen.failed || buffer_len(&seen);
     buffer_free(&seen);
+    if (!has_dots) atomic_store(&cluster->adoption.has_evicted, true);
     return !has_dots;
 }
 
@@ -357,7 +358,8 @@ static const char *refuse(const struct shard *shard, const struct session *sessi
         command->handler == cmd_cluster_merge || command->handler == cmd_cluster_forget)
         return NULL; /* they may end its wait */
     const struct identity_shared *identity = &peers_state(shard)->cluster->identity;
-    if (identity->name[0] && atomic_load(&identity->stage) != FOUNDING_MEMBER)
+    const enum founding_stage stage = atomic_load(&identity->stage);
+    if (stage != FOUNDING_LOADING && stage != FOUNDING_MEMBER)
         return "LOADING This node is no member of its cluster yet. See cluster_waits_for in INFO cluster";
     if (peers_state(shard)->has_served && !peers_state(shard)->serves)
         return "LOADING This node is catching up with its cluster in causal order";
@@ -427,12 +429,8 @@ static void begin(struct shard *shard)
         if (serves && !own->has_served) shared_merge(&cluster->work, bitmap_all()); /* for their wheels */
         if (serves && !own->has_served && shard_index(shard) == 0) peers_want_counters(own);
         own->has_served |= serves;
-    }
-    const bool takes_clients = serves && !atomic_load(&cluster->wholeness.joins_late);
-    if (UNLIKELY(takes_clients != own->takes_clients)) {
-        own->takes_clients = takes_clients;
-        service_set_gate(shard, &peers_service, !takes_clients);
-        shard_set_mode(shard, SHARD_INCOMPLETE, !takes_clients);
+        service_set_gate(shard, &peers_service, !serves);
+        shard_set_mode(shard, SHARD_INCOMPLETE, !serves);
     }
     peers_defer_eviction(own);
     backpressure_set(shard, QUEUE_FRAMES, is_lane_full(own) ? QUEUE_STOPS_CLIENTS : QUEUE_HAS_ROOM);

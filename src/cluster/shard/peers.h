@@ -40,7 +40,6 @@ struct peers_shard {
     struct log_lane *lane;
     bool serves; /* as of this iteration */
     bool has_served, has_reported_thread;
-    bool takes_clients;        /* cluster_takes_clients() */
     struct placement_map *map; /* as of this iteration; a reference. Never NULL on a member */
     /* the operation that runs */
     struct bitmap256 changed;

@@ -132,8 +132,6 @@ enum peers_progress peers_visit(struct peers_shard *own, unsigned p, int64_t unt
     enum peers_progress progress = PEERS_IDLE;
     if (UNLIKELY(!part->is_active)) {
         part->is_active = true;
-        shard_env(own->shard)->peers =
-            &cluster->crdt.hooks; /* adopt/shard/service.c may not have looked yet */
         crdt_set_passive(part->crdt, false);
         peers_add_barrier(own, p);
         peers_want_ranks(own, p);

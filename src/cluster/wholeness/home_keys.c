@@ -5,8 +5,6 @@
  * it has them all. */
 #include "cluster/home/internal.h"
 
-#include "cluster/adopt/adoption.h"
-
 #define ELECTION_US (INT64_C(2) * LEASE_US) /* the wait after a start, and an election */
 
 static bool has_reached(const struct home_mark *mark, const struct home_mark *wanted)
@@ -63,7 +61,6 @@ static bool has_all_for_clients(struct cluster_thread *t)
         struct home_text patterns;
         own->has_been_unmoved = !home_patterns(home, &patterns, NULL) || !can_keys_move(t);
     }
-    if (atomic_load(&t->shared->adoption->has_strays) && can_keys_move(t)) return false;
     return own->has_been_current && own->has_been_unmoved;
 }
 

@@ -31,22 +31,10 @@ struct wholeness_peer {
 struct wholeness_record {
     struct bitmap256 copies;     /* those that the data does not show: they are empty or outdated */
     struct bitmap256 incomplete; /* it has no copy of these, or an outdated one */
-    uint64_t creditors;          /* with bit 0 if it has met nobody since it started empty */
-};
-
-/* See late_join.c. */
-struct late_join {
-    enum { LATE_JOIN_UNDECIDED, LATE_JOIN_ALONE, LATE_JOIN_COMPARES, LATE_JOIN_COPIES, LATE_JOIN_OVER } stage;
-    bool is_founder;          /* it had never known another member, so it may be wrong to count as whole */
-    struct bitmap256 written; /* these may have data that only this node has */
-    struct bitmap256 peer_held, peer_filled; /* by the first report of a holder */
-    uint64_t round;                          /* this node's first report after that */
-    uint64_t creditors;                      /* during a step: of partitions that it serves without a copy */
-    uint64_t sources;                        /* those of them for which it refuses clients */
+    uint64_t creditors;          /* 0.5.0 set bit 0 on a node that had served without meeting its seeds */
 };
 
 struct wholeness_state {
-    struct late_join late;
     /* partitions.c */
     struct wholeness_members members;
     struct bitmap256 copies; /* rule.h */
@@ -55,7 +43,6 @@ struct wholeness_state {
     uint64_t notice_round;
     struct bitmap256 stranded;    /* wholeness.h */
     struct bitmap256 overdue;     /* those of them whose creditors have all been silent for the grace */
-    bool has_foreign_data;        /* imported or restored, so it is all that the node should have */
     uint64_t awaited;             /* the creditors for which some partition waits */
     uint64_t awaited_if_unlinked; /* ... would wait from the moment at which their links close */
     /* stored.c */
@@ -80,15 +67,9 @@ void wholeness_end_step(struct cluster_thread *t, const struct spread_view *view
 void wholeness_note_holding(struct cluster_thread *t, unsigned p, enum holding state); /* a new one */
 /* For a new report. Returns the partitions that have become whole there, so that it has more of them. */
 struct bitmap256 wholeness_take_report(struct cluster_thread *t, struct replog *log);
-bool wholeness_knows_nobody(const struct cluster_thread *t);                /* not even a former member */
+void wholeness_begin_again(
+    struct cluster_thread *t); /* it has served alone, and has no copy of its new cluster */
 struct bitmap256 wholeness_find_filled(const struct vector_report *report); /* partitions ever written to */
-
-/* ---- late_join.c, for partitions.c ---- */
-void late_join_begin_step(struct cluster_thread *t);
-void late_join_take_report(struct cluster_thread *t, const struct replog *log);
-/* For each partition that is served and not whole. True: this node must stop serving it. */
-bool late_join_judge(struct cluster_thread *t, unsigned p, const struct wholeness_facts *facts);
-void late_join_end_step(struct cluster_thread *t, const struct spread_view *view);
 
 /* ---- stored.c ---- */
 void wholeness_load(struct cluster_thread *t, bool has_member_table); /* before the first step */

@@ -4,12 +4,10 @@
  */
 #include "cluster/internal.h"
 
-#include "cluster/adopt/adoption.h"
-
 /* Those that have been silent for a whole wait. */
 static uint64_t silent_creditors(const struct wholeness_state *own, unsigned p)
 {
-    return own->creditors[p] & (own->members.long_unheard | own->members.absent) & ~own->late.sources;
+    return own->creditors[p] & (own->members.long_unheard | own->members.absent);
 }
 
 static bool is_served(const struct cluster_thread *t, unsigned p)
@@ -25,16 +23,10 @@ struct bitmap256 wholeness_find_filled(const struct vector_report *report)
     return filled;
 }
 
-bool wholeness_knows_nobody(const struct cluster_thread *t)
+void wholeness_begin_again(struct cluster_thread *t)
 {
-    return !((t->status->nodes | t->status->forgotten) & ~node_id_bit(t->shared->node));
-}
-
-/* Such a node cannot tell a new cluster from one that it is cut off from. */
-static bool has_met_nobody(const struct cluster_thread *t)
-{
-    return t->status->has_other_seed && wholeness_knows_nobody(t) && !t->wholeness.has_foreign_data &&
-           !bitmap_covers(t->wholeness.copies, bitmap_all());
+    t->wholeness.copies = t->wholeness.notice.whole = (struct bitmap256){};
+    atomic_store(&t->shared->wholeness.has_had_share, false);
 }
 
 /* ---- a step ---- */
@@ -44,10 +36,8 @@ void wholeness_begin_step(struct cluster_thread *t, const struct spread_view *vi
     struct wholeness_members *members = &t->wholeness.members;
     const uint64_t others = view->members & ~node_id_bit(t->shared->node);
     const int64_t since_us = t->now_us - t->spread.patience_us;
-    /* A member with a new disk does not link before this node has added its data, so it cannot report. */
-    const uint64_t emptied = adoption_phase(t->shared) == ADOPTION_JOINS ? adoption_waiting_peers(t) : 0;
     *members = (struct wholeness_members){.is_partial = t->spread.is_partial,
-                                          .members = others & ~view->witnesses & ~emptied,
+                                          .members = others & ~view->witnesses,
                                           .linked = view->linked & others,
                                           .heard = view->heard,
                                           .absent = t->spread.absent};
@@ -61,7 +51,6 @@ void wholeness_begin_step(struct cluster_thread *t, const struct spread_view *vi
     }
     t->wholeness.awaited = t->wholeness.awaited_if_unlinked = 0;
     t->wholeness.stranded = t->wholeness.overdue = (struct bitmap256){0};
-    late_join_begin_step(t);
 }
 
 static struct wholeness_facts find_facts(const struct cluster_thread *t, const struct spread_view *view,
@@ -92,7 +81,7 @@ bool wholeness_judge(struct cluster_thread *t, const struct spread_view *view, u
     own->creditors[p] = wholeness_creditors(own->creditors[p], &own->members, &facts);
     /* No holder in reach has more. The creditors stay, so this copy is outdated too. */
     if (facts.verified & facts.outdated) bitmap_add(&own->copies, p);
-    if (is_served(t, p) && !late_join_judge(t, p, &facts)) return false;
+    if (is_served(t, p)) return false;
     if (MUTANT(serves_before_copy)) return false;
     const uint64_t awaited = wholeness_awaited(own->creditors[p], &own->members, &facts);
     own->awaited |= awaited;
@@ -117,12 +106,11 @@ static bool update_notice(struct cluster_thread *t)
 {
     struct wholeness_state *own = &t->wholeness;
     struct wholeness_notice next = {.whole = own->notice.whole};
-    const bool is_alone = has_met_nobody(t);
     bool is_lacking = false;
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         DCHECK(!bitmap_has(&next.whole, p) || (is_served(t, p) && !own->creditors[p]));
         if (!is_served(t, p) || bitmap_has(&next.whole, p)) continue;
-        if (!own->creditors[p] && !is_alone) bitmap_add(&next.whole, p);
+        if (!own->creditors[p]) bitmap_add(&next.whole, p);
         /* It stays outdated after a creditor has returned, until the data has arrived. */
         if (silent_creditors(own, p) || (own->creditors[p] && bitmap_has(&own->notice.outdated, p)))
             bitmap_add(&next.outdated, p);
@@ -135,7 +123,6 @@ static bool update_notice(struct cluster_thread *t)
     }
     own->notice = next;
     own->copies = bitmap_or(own->copies, next.whole);
-    atomic_store(&t->shared->wholeness.has_met_nobody, is_alone && t->spread.has_started);
     return is_lacking;
 }
 
@@ -163,7 +150,6 @@ void wholeness_end_step(struct cluster_thread *t, const struct spread_view *view
 {
     struct wholeness_shared *shared = &t->shared->wholeness;
     const bool is_lacking = update_notice(t) || !t->spread.has_started;
-    late_join_end_step(t, view);
     const struct wholeness_notice all = find_outdated(t, view);
     const struct bitmap256 missing = bitmap_or(all.outdated, t->wholeness.stranded);
     const bool is_stranded = !bitmap_is_empty(&t->wholeness.stranded);
@@ -195,7 +181,6 @@ void wholeness_end_step(struct cluster_thread *t, const struct spread_view *view
 struct bitmap256 wholeness_take_report(struct cluster_thread *t, struct replog *log)
 {
     struct wholeness_peer *peer = &log->wholeness;
-    late_join_take_report(t, log);
     if (log->report->round < peer->round) return (struct bitmap256){0};
     const struct bitmap256 completed = bitmap_without(peer->notice.whole, peer->whole);
     peer->whole = peer->notice.whole;

@@ -24,9 +24,6 @@ bool wholeness_expects_data(const struct cluster *cluster)
 
 static const char *why_outdated(const struct wholeness_shared *shared, bool needs_home)
 {
-    if (atomic_load(&shared->has_met_nobody))
-        return "this node has started empty and has reached none of its seeds, so the backup may lack keys. "
-               "Start another member, or correct cluster-seeds";
     if (atomic_load(&shared->partitions) == WHOLENESS_OUTDATED)
         return "members with later writes to some partitions are away, so the backup would lack those. Start "
                "them, or run CLUSTER FORGET for those that are lost";

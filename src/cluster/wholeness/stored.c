@@ -11,7 +11,6 @@
 #include <stdio.h>
 
 #include "base/crc.h"
-#include "cluster/adopt/adoption.h"
 #include "cluster/internal.h"
 #include "persist/wal/folder.h"
 
@@ -59,8 +58,6 @@ void wholeness_load(struct cluster_thread *t, bool has_member_table)
     if (error == -ENOENT && has_member_table) own->loaded.copies = bitmap_all();
     if (!(own->loaded.creditors & MET_NOBODY))
         own->copies = bitmap_or(bitmap_without(filled, own->loaded.incomplete), own->loaded.copies);
-    own->has_foreign_data = !has_member_table && (!bitmap_is_empty(&filled) ||
-                                                  atomic_load(&t->shared->adoption->data) != ADOPTION_EMPTY);
     own->record = own->loaded;
     for (unsigned p = 0; p < PARTITION_COUNT; p++)
         own->creditors[p] = bitmap_has(&own->loaded.incomplete, p) ? own->loaded.creditors : 0;
@@ -80,8 +77,6 @@ void wholeness_update_record(struct cluster_thread *t)
         bitmap_add(&next.incomplete, (unsigned)p);
         next.creditors |= own->creditors[p];
     }
-    const bool was_alone = own->loaded.creditors & MET_NOBODY && !t->spread.has_started;
-    if (was_alone || atomic_load(&t->shared->wholeness.has_met_nobody)) next.creditors |= MET_NOBODY;
     struct wholeness_record unfilled = own->record;
     unfilled.copies = bitmap_without(unfilled.copies, bitmap_without(own->copies, next.copies));
     if (!memcmp(&next, &own->record, sizeof next)) return;

@@ -15,11 +15,10 @@
  * while they are all silent. After the grace, that no longer keeps a node of a partial cluster unready.
  *
  * Readiness concerns the start: a node that has been ready stays so while partitions move to it, and through
- * a failover. The exception is a node that began to serve alone.
+ * a failover.
  *
  *     rule.h        whose data a partition lacks, and how long it waits for them
  *     partitions.c  applies that, and exchanges the states with peers
- *     late_join.c   a node that began to serve alone, and then finds its cluster
  *     stored.c      what a restart has to remember
  *     home_keys.c   the state of the home keys
  *     queries.c     the functions of this header
@@ -45,8 +44,6 @@ struct wholeness_shared {
     _Atomic bool awaits_creditor;  /* that has reported data (rule.h) */
     _Atomic bool is_stranded;      /* some partition is */
     _Atomic unsigned missing;      /* partitions that are stranded, or outdated on all holders in reach */
-    _Atomic bool has_met_nobody;   /* it has started empty, and has reached none of its seeds */
-    _Atomic bool joins_late;       /* it has served alone, and now refuses clients while it copies */
     _Atomic bool has_had_share, has_had_home_keys; /* since its start, they have ceased to be LACKING */
 };
 

@@ -148,19 +148,10 @@ static bool has_expired(const struct crdt *crdt, int64_t expiry_ms)
     return expiry_ms != ITEM_NO_DEADLINE && expiry_ms < crdt->partition->env->now_ms;
 }
 
-static bool find_key(const struct crdt *crdt, struct dumped_key key, struct entry *entry)
+static void find_key(const struct crdt *crdt, struct dumped_key key, struct entry *entry)
 {
     const struct key name = {key.name, key_hash(crdt->partition->env, key.name), key.db};
-    return entry_find(entry, crdt->partition, &name) && !has_expired(crdt, item_deadline(entry->item));
-}
-
-/* Counts the key if it does. */
-static bool stays(const struct crdt *crdt, struct derived_job *job, struct dumped_key key)
-{
-    struct entry entry;
-    const bool exists = !job->replaces && find_key(crdt, key, &entry);
-    job->existing += exists;
-    return exists;
+    entry_find(entry, crdt->partition, &name);
 }
 
 static bool find_field_rank(void *context, enum item_type type, struct slice name, struct cell *cell)
@@ -321,7 +312,7 @@ static void roll_back(struct crdt *crdt, const struct derivation *derivation)
         clear_key(crdt, key);
 }
 
-static bool write_derived(struct crdt *crdt, struct derived_job *job, uint16_t alias, struct slice keys)
+static bool write_derived(struct crdt *crdt, const struct derived_job *job, uint16_t alias, struct slice keys)
 {
     struct derivation derivation = {.job = job, .alias = alias, .seen_time = vector_time(&crdt->seen, alias)};
     const struct applying before = crdt_enter(crdt);
@@ -331,13 +322,9 @@ static bool write_derived(struct crdt *crdt, struct derived_job *job, uint16_t a
         const struct dumped_key key = dumped_key_read(&reader);
         CHECK(!reader.failed && (slot_of(key) + 1) * SLOT_TICKS >= end_time);
         end_time = (slot_of(key) + 1) * SLOT_TICKS;
-        if (end_time <= derivation.seen_time) {
-            job->repeated++;
-        } else if (!stays(crdt, job, key)) {
-            works = write_key(crdt, &derivation, key); /* even if it has expired (D2) */
-            job->written += !has_expired(crdt, key.expiry_ms);
-        }
+        if (end_time > derivation.seen_time) works = write_key(crdt, &derivation, key); /* expired too (D2) */
     }
+    if (job->is_last) end_time = SLOTS * SLOT_TICKS;
     if (!works)
         roll_back(crdt, &derivation);
     else if (end_time > derivation.seen_time)
@@ -348,20 +335,19 @@ static bool write_derived(struct crdt *crdt, struct derived_job *job, uint16_t a
     return works;
 }
 
-static bool write_ordinary(struct crdt *crdt, struct derived_job *job, struct slice keys)
+static bool write_ordinary(struct crdt *crdt, const struct derived_job *job, struct slice keys)
 {
     for (struct reader reader = reader_of(keys); reader_has_more(&reader);) {
         const struct dumped_key key = dumped_key_read(&reader);
         struct entry entry;
-        if (stays(crdt, job, key) || has_expired(crdt, key.expiry_ms)) continue;
+        if (has_expired(crdt, key.expiry_ms)) continue;
         find_key(crdt, key, &entry);
         if (!crdt_reserve(crdt) || !restore(job, &entry, key)) return false;
-        job->written++;
     }
     return true;
 }
 
-bool derived_write(struct crdt *crdt, struct derived_job *job, struct slice keys)
+bool derived_write(struct crdt *crdt, const struct derived_job *job, struct slice keys)
 {
     struct origins *origins = &crdt->node->origins;
     CHECK(!job->origin || derived_is_origin(job->origin));
@@ -370,4 +356,12 @@ bool derived_write(struct crdt *crdt, struct derived_job *job, struct slice keys
     const uint16_t alias = may_derive ? origins_intern(origins, job->origin) : 0;
     if (!crdt_reserve(crdt)) return false;
     return alias ? write_derived(crdt, job, alias, keys) : write_ordinary(crdt, job, keys);
+}
+
+void derived_note_evictions(struct crdt *crdt)
+{
+    for (unsigned db = 0; db < crdt->partition->databases; db++) bitmap_add(&crdt->missing.dbs, db);
+    vector_merge(&crdt->missing.all, &crdt->seen);
+    vector_copy(&crdt->missing.settled, &crdt->missing.all);
+    crdt->missing.is_any_key = true;
 }

@@ -51,16 +51,18 @@ struct slice derived_take(struct slice keys, size_t bytes);
 /* ---- writing ---- */
 
 struct derived_job {
-    uint64_t origin;                      /* 0: the keys are ordinary writes of this node */
-    bool replaces;                        /* a key that exists; otherwise that stays */
-    bool consumes;                        /* the keys are malloc'ed, and their payloads may be destroyed */
-    bool is_unlogged;                     /* the WAL takes no records now */
-    uint64_t written, existing, repeated; /* keys; the last are those of D2 */
+    uint64_t origin;  /* 0: the keys are ordinary writes of this node */
+    bool consumes;    /* the keys are malloc'ed, and their payloads may be destroyed */
+    bool is_unlogged; /* the WAL takes no records now */
+    bool is_last;     /* the source has no keys in later slots, which therefore count as written */
 };
 
-/* Writes sorted keys, which must be all that the source has in their slots, in one atomic operation. No
- * repair into the partition may be under way, and the caller must tell the peers that it has gained state.
- * False: no memory; the call may be repeated, unless it consumes the keys. */
-bool derived_write(struct crdt *crdt, struct derived_job *job, struct slice keys);
+/* Writes sorted keys, which must be all that the source has in their slots, in one atomic operation. They
+ * replace keys that exist. No repair into the partition may be under way, and the caller must tell the peers
+ * that it has gained state. False: no memory; the call may be repeated, unless it consumes the keys. */
+bool derived_write(struct crdt *crdt, const struct derived_job *job, struct slice keys);
+/* After the last write: keys of the source that it has left out were evicted, so other nodes keep them. Only a
+ * snapshot stores that. */
+void derived_note_evictions(struct crdt *crdt);
 
 #endif

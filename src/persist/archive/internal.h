@@ -350,12 +350,11 @@ bool lead_start_empty(struct archive *a, enum archive_start start, enum config_l
 /* Has nobody written since the last look, for so long that any writer would have? */
 bool lead_is_deserted(struct archive *a, bool *deserted);
 
-/* ---- import.c ---- */
+/* A member that imports must not let empty members restore the archive (lead.c). */
 static inline bool import_needs_admission(const struct archive *a)
 {
     return a->settings.imports && a->host.standing && !a->settings.is_read_only;
 }
-bool import_admit(struct archive *a); /* may make it the writer. False: a->why */
 
 /* ---- member.c ---- */
 #define MEMBER_NODES_TEXT 256

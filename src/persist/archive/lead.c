@@ -324,6 +324,10 @@ bool lead_is_deserted(struct archive *a, bool *deserted)
 
 /* ---- a node that is alone ---- */
 
+#define IMPORT_NEEDS_TAKE_OVER                                                                               \
+    "the archive already has data. To make the imported data its newest state, add `--archive-take-over "    \
+    "yes`"
+
 /* It does not wait for a live writer, or it would take over at that one's next restart. */
 static bool await_lease(struct archive *a)
 {
@@ -351,9 +355,7 @@ static bool may_write(struct archive *a)
             "from it, move %.300s away; to make this node's data its newest state, start with "
             "`--archive-take-over yes`",
             a->folder);
-    if (a->settings.imports)
-        return archive_fail(a, "the archive already has data. To make the imported data its newest state, "
-                               "add `--archive-take-over yes`");
+    if (a->settings.imports) return archive_fail(a, IMPORT_NEEDS_TAKE_OVER);
     return archive_fail(a,
                         "the archive was last written (at %s) %s. To restore from it, move %.300s away; to "
                         "make this node's data its newest state, start with `--archive-take-over yes`",
@@ -446,6 +448,23 @@ static bool fill_folder(struct archive *a)
     return true;
 }
 
+/* Empty members would restore the archive's data, and the import could then not found their cluster. They
+ * wait for a live writer instead, under an ID that no old disk has. */
+static bool take_for_import(struct archive *a)
+{
+    do {
+        if (!lead_look(a) || !generation_settle(a)) return false;
+        if (!a->stored.head.image_count) return true;
+        if (!a->settings.takes_over) return archive_fail(a, IMPORT_NEEDS_TAKE_OVER);
+        a->timeline = timeline_draw(a->ticket, 0);
+        a->stored.generation = (struct manifest_generation){}; /* or they would restore their shares */
+        if (!lead_claim(a, false)) continue;
+        member_warn_of_replacement(a, 0);
+        return true;
+    } while (a->report.state == ARCHIVE_FENCED);
+    return false;
+}
+
 bool lead_run(struct archive *a)
 {
     io_entropy(a->io, &a->ticket, sizeof a->ticket);
@@ -457,7 +476,7 @@ bool lead_run(struct archive *a)
     word_file_load(a->io, a->folder, WORD_FILE_ARCHIVE, &url_sum);
     a->is_expected = url_sum == a->settings.url_sum && !a->settings.takes_over && !a->settings.is_read_only;
     if (!a->has_data && !fill_folder(a)) return false;
-    if (import_needs_admission(a) && !import_admit(a)) return false;
+    if (import_needs_admission(a) && !take_for_import(a)) return false;
     if (a->settings.is_read_only || a->host.standing) archive_decide(a, ARCHIVE_START_GOES_ON);
     if (a->settings.is_read_only) {
         if (a->has_data)

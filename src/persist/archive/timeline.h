@@ -2,8 +2,8 @@
  *
  * Any two states merge, so one such member would bring back all that the restore has dropped. Each
  * `--restore-at` therefore starts a timeline, and only members of the same one link (cluster/identity/)
- * or write its archive (member.c). A cluster with a `cluster-name` also draws one when it is founded. Any
- * other has timeline 0.
+ * or write its archive (member.c). Each founding draws one too. Earlier releases gave a cluster without a
+ * `cluster-name` the timeline 0.
  *
  * A member keeps the ID in its data directory (word_file.h).
  * Tests: test/blackbox/archive/archive_cluster_test.py. */
@@ -15,9 +15,23 @@
 #define TIMELINE_CHAIN_BITS 20
 #define TIMELINE_IS_DRAWN   (UINT64_C(1) << 63)
 
-static inline uint64_t timeline_draw(uint64_t random)
+/* The ID of a cluster that was founded from outside data ends with 32 bits that name it. They are odd, and
+ * every other drawn ID is even. */
+static inline uint32_t timeline_name_source(uint64_t checksum)
 {
-    return TIMELINE_IS_DRAWN | random << TIMELINE_CHAIN_BITS;
+    return (uint32_t)checksum | 1;
+}
+
+/* `source` may be 0. */
+static inline uint64_t timeline_draw(uint64_t random, uint32_t source)
+{
+    return TIMELINE_IS_DRAWN | (source ? random << 32 | source : random << TIMELINE_CHAIN_BITS);
+}
+
+/* 0: it names none. */
+static inline uint32_t timeline_source(uint64_t timeline)
+{
+    return timeline & TIMELINE_IS_DRAWN && timeline % 2 ? (uint32_t)timeline : 0;
 }
 
 /* The number of the archive's newest chain tells two restores to the same time apart. */

@@ -485,6 +485,8 @@ static void add_to_checksum(struct loader *l, const uint8_t *bytes, size_t len)
     struct node *node = shard_node(l->shard);
     if (shard_index(l->shard) != 0 || !node->crdt || !node->found || atomic_load(&node->loading.has_dots))
         return;
+    if (l->pass.number > 0 && l->plan != node->loading.then)
+        return; /* how many passes it takes is no matter */
     XXH64_update(&l->checksum, bytes, len);
     node->found->checksum = XXH64_digest(&l->checksum);
 }

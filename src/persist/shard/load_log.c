@@ -104,6 +104,19 @@ static bool adopt_load_records(const struct reader *r, char reason[LOG_REASON_MA
     return true;
 }
 
+/* A server that is alone must not pass a member's share off as all the data. An export marks its file. */
+static bool check_share(const struct reader *r, char reason[LOG_REASON_MAX])
+{
+    const struct config *config = shard_config(r->shard);
+    struct log_found *found = shard_node(r->shard)->found;
+    if (!r->replay.libraries) return true;
+    found->is_share &= r->replay.journal != nullptr;
+    snprintf(reason, LOG_REASON_MAX,
+             "it is only one member's share of a cluster's keys. Start the node as that member, or to serve "
+             "just these keys, once with `--repair yes`");
+    return !found->is_share || config->repair || config->export_file.len;
+}
+
 static bool take(void *reader, const struct load_input *input, size_t *taken, char why[LOAD_WHY_MAX])
 {
     struct reader *r = reader;
@@ -125,7 +138,8 @@ static bool take(void *reader, const struct load_input *input, size_t *taken, ch
     const bool is_whole = !r->large && (input->file > 0 || r->replay.has_image);
     /* At the end of each file, so that an error names the right one. */
     if (is_whole && log_replay_flush(&r->replay, reason) &&
-        (!input->is_last_file || (log_replay_finish(&r->replay, reason) && adopt_load_records(r, reason))))
+        (!input->is_last_file ||
+         (log_replay_finish(&r->replay, reason) && adopt_load_records(r, reason) && check_share(r, reason))))
         return true;
     snprintf(why, LOAD_WHY_MAX, "%.500s", reason);
     return false;
@@ -157,7 +171,6 @@ static void end(void *reader)
         if (node->saves) node->saves->journals[p].wal.sequence = r->replay.units.applied[p];
     }
     atomic_fetch_add(&node->loading.keys, log_replay_count_keys(&r->replay));
-    atomic_store(&node->loading.newest_ms, r->replay.newest_ms); /* all have read the same blocks */
     if (shard_index(r->shard) == 0) node->found->looks_like_wal = log_replay_looks_like_wal(&r->replay);
     log_replay_free(&r->replay);
     free(r->large);

@@ -49,11 +49,13 @@ struct load_snapshot {
     struct losses losses;
     struct subkeys subkeys;
     bool only_checks;
-    bool says_aof, is_share, is_of_valkey;
-    bool is_aof_base;  /* commands follow */
-    char text[176];    /* for `wrong` */
-    const char *wrong; /* with a key */
-    uint32_t count;    /* of the batch: all lie in the piece that is being taken */
+    bool says_aof, is_share, is_of_valkey; /* of the current file */
+    size_t file_index;
+    struct bitmap256 covered; /* partitions that some file has, as far as they tell */
+    bool is_aof_base;         /* commands follow */
+    char text[176];           /* for `wrong` */
+    const char *wrong;        /* with a key */
+    uint32_t count;           /* of the batch: all lie in the piece that is being taken */
     struct pending batch[BATCH];
     struct key_lookup lookups[BATCH];
 };
@@ -70,6 +72,7 @@ static bool wants(void *context, struct slice name)
     r->id = partition;
     r->partition = find_partition(r, partition);
     subkeys_forget_key(&r->subkeys);
+    bitmap_add(&r->covered, partition);
     return bitmap_has(&r->wanted, partition);
 }
 
@@ -115,7 +118,9 @@ static int put(struct load_snapshot *r, const struct pending *p)
 {
     struct entry entry = {.partition = p->partition};
     int result = RDB_CORRUPT;
-    if (!r->only_checks && entry_find(&entry, p->partition, &p->key) && !r->place.find)
+    const bool exists = !r->only_checks && entry_find(&entry, p->partition, &p->key) && !r->place.find;
+    if (exists && r->file_index) return RDB_OK; /* shares overlap, and the first file's value counts */
+    if (exists)
         r->wrong = "the file contains a duplicate key";
     else if (p->is_disposable)
         result = rdb_object_consume(&entry, p->type, p->value, p->deadline_ms, r->only_checks);
@@ -197,12 +202,14 @@ static void take_sizes(void *context, uint64_t db, uint64_t keys)
             partition_reserve_keys(find_partition(r, p), (uint8_t)db, (uint32_t)each);
 }
 
-static void warn_of_share(struct node *node)
+static void take_share(struct load_snapshot *r, struct slice value)
 {
-    if (node->found) node->found->is_share = true;
-    if (node->host.log)
-        node->host.log(node->host.context, CONFIG_LOG_WARNING,
-                       "The RDB file that is being loaded " EXPORT_SHARE_ADVICE);
+    r->is_share = true;
+    for (size_t i = 0; value.len == PARTITION_COUNT / 4 && i < ARRAY_LEN(r->covered.words); i++) {
+        char digits[17] = "";
+        memcpy(digits, value.ptr + 16 * i, 16);
+        r->covered.words[i] |= strtoull(digits, nullptr, 16);
+    }
 }
 
 /* A failure ends the reading. */
@@ -232,7 +239,7 @@ static void take_note(void *context, struct slice name, struct slice value)
         number_parse_i64(value.ptr, value.len, &number) && number > 0 && number < INT64_MAX / 1000)
         r->subkeys.written_ms = number * 1000;
     if (r->is_aof_base) r->subkeys.written_ms = 0;
-    if (slice_equal(name, SLICE(EXPORT_SHARE_FIELD)) && r->takes_common) warn_of_share(shard_node(r->shard));
+    if (slice_equal(name, SLICE(EXPORT_SHARE_FIELD))) take_share(r, value);
     r->is_of_valkey |= slice_equal(name, SLICE("valkey-ver"));
     bool is_version = slice_equal(name, SLICE("redis-ver")) || slice_equal(name, SLICE("valkey-ver"));
     if (!is_version || !r->takes_common || !host->log) return;
@@ -305,9 +312,47 @@ bool load_snapshot_take(struct load_snapshot *r, const void *bytes, size_t len, 
     return false;
 }
 
+/* Every shard reads these items, and a master's snapshot may be read twice: one of them warns. */
+static void warn_of_modules(const struct load_snapshot *r)
+{
+    const struct node_host *host = &shard_node(r->shard)->host;
+    char line[320];
+    if (!r->file.skipped_modules || !r->takes_common || r->only_checks || !host->log) return;
+    snprintf(line, sizeof line,
+             "Skipped data that modules keep outside of keys, and that weft cannot read: %s. If search "
+             "indexes are missing, create them again",
+             r->file.skipped_names);
+    host->log(host->context, CONFIG_LOG_WARNING, line);
+}
+
+static void begin_next_file(struct load_snapshot *r)
+{
+    warn_of_modules(r);
+    rdb_file_free(&r->file);
+    rdb_file_init(&r->file, &r->visitor, shard_index(r->shard) == 0);
+    r->file_index++;
+    r->says_aof = r->is_share = false;
+}
+
+/* At the end of each file. Shares count only if together they have all partitions. */
+static bool check_shares(struct load_snapshot *r, bool is_last_file, char why[LOAD_WHY_MAX])
+{
+    struct log_found *found = shard_node(r->shard)->found;
+    if (!r->is_share) r->covered = bitmap_all();
+    const unsigned missing = PARTITION_COUNT - bitmap_count(&r->covered);
+    if (!is_last_file || !missing) return true;
+    if (found && r->takes_common) found->is_share = true;
+    snprintf(why, LOAD_WHY_MAX,
+             "it " EXPORT_SHARE_ADVICE
+             ". %u of 256 partitions are missing; `--repair yes` goes on without them",
+             missing);
+    return shard_config(r->shard)->repair;
+}
+
 static bool take(void *reader, const struct load_input *input, size_t *taken, char why[LOAD_WHY_MAX])
 {
     struct load_snapshot *r = reader;
+    if (input->file != r->file_index) begin_next_file(r);
     if (has_no_snapshot(r, input)) {
         note_rest(r, 0);
         *taken = LOAD_ENOUGH;
@@ -321,11 +366,14 @@ static bool take(void *reader, const struct load_input *input, size_t *taken, ch
     env->expiry_paused = was_paused;
     if (!is_right) return false;
     if (!r->file.ended) return true;
-    if (r->says_aof && !bitmap_is_empty(&shard_node(r->shard)->loading.skipped) &&
-        (*taken < input->len || !input->is_last)) {
-        snprintf(why, LOAD_WHY_MAX, "import-share needs an RDB file, and this is an AOF");
+    const bool takes_only_rdb =
+        !bitmap_is_empty(&shard_node(r->shard)->loading.skipped) || input->file || !input->is_last_file;
+    if (r->says_aof && takes_only_rdb && (*taken < input->len || !input->is_last)) {
+        snprintf(why, LOAD_WHY_MAX,
+                 "it is an AOF, but import-share and an import of several files need RDB files");
         return false;
     }
+    if (!check_shares(r, input->is_last_file, why)) return false;
     if (*taken < input->len || !input->is_last) note_rest(r, r->taken);
     if (shard_index(r->shard) == 0) shard_node(r->shard)->loading.is_of_valkey = r->is_of_valkey;
     *taken = LOAD_ENOUGH;
@@ -338,19 +386,6 @@ static void tell_empty(const struct load_snapshot *r)
     char line[128];
     snprintf(line, sizeof line, "Skipped %" PRIu64 " keys whose collections are empty", r->empty_keys);
     if (r->empty_keys && host->log) host->log(host->context, CONFIG_LOG_WARNING, line);
-}
-
-/* Every shard reads these items, and a master's snapshot may be read twice: one of them warns. */
-static void warn_of_modules(const struct load_snapshot *r)
-{
-    const struct node_host *host = &shard_node(r->shard)->host;
-    char line[320];
-    if (!r->file.skipped_modules || !r->takes_common || r->only_checks || !host->log) return;
-    snprintf(line, sizeof line,
-             "Skipped data that modules keep outside of keys, and that weft cannot read: %s. If search "
-             "indexes are missing, create them again",
-             r->file.skipped_names);
-    host->log(host->context, CONFIG_LOG_WARNING, line);
 }
 
 void load_snapshot_end(struct load_snapshot *r)

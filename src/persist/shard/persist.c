@@ -896,6 +896,14 @@ static bool find_data(struct node *node, const struct config *config, struct io 
 {
     struct log_found *found = node->found;
     bool is_sound = log_find(io, config->dir.ptr, config->repair, found, reason);
+    /* A founding stores its ID first, which the old data would then pass under. */
+    if (config->import_file.len && config->cluster_node_id && !config->export_file.len &&
+        (found->count || !is_sound)) {
+        snprintf(reason, LOG_REASON_MAX,
+                 "An import founds a new cluster, but this member has data. Move " LOG_FOLDER
+                 " away on all members, or start without `--import` and use `weft-admin restore`");
+        return false;
+    }
     if (config->import_file.len) { /* in place of what is here, which stays until there is an image */
         log_found_free(found);
         found->place.bytes = 0;

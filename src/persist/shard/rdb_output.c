@@ -2,9 +2,12 @@
 #include "persist/shard/rdb_output.h"
 
 #include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
 
 #include "io/blocking.h"
 #include "persist/shard/export.h"
+#include "persist/wal/recover.h"
 #include "persist/shard/slicer.h"
 #include "shard/script/libraries.h"
 #include "store/keyspace.h"
@@ -129,6 +132,14 @@ static void write_number(struct rdb_file_writer *encoder, struct slice name, int
     rdb_file_write_note(encoder, name, (struct slice){text, number_format_i64(text, value)});
 }
 
+static void write_share(struct rdb_file_writer *encoder, const struct node *node)
+{
+    char text[PARTITION_COUNT / 4 + 1];
+    for (size_t i = 0; i < PARTITION_COUNT / 64; i++)
+        snprintf(text + 16 * i, 17, "%016" PRIx64, node->found ? atomic_load(&node->found->share[i]) : 0);
+    rdb_file_write_note(encoder, SLICE(EXPORT_SHARE_FIELD), (struct slice){text, sizeof text - 1});
+}
+
 void rdb_output_begin(struct rdb_output *output, const struct node *node, int64_t now_us, uint16_t version,
                       bool is_share)
 {
@@ -138,7 +149,7 @@ void rdb_output_begin(struct rdb_output *output, const struct node *node, int64_
     rdb_file_write_note(encoder, SLICE("weft-ver"), SLICE(WEFT_VERSION));
     write_number(encoder, SLICE("ctime"), now_us / 1000000);
     write_number(encoder, SLICE("used-mem"), node_memory(node));
-    if (is_share) rdb_file_write_note(encoder, SLICE(EXPORT_SHARE_FIELD), SLICE("1"));
+    if (is_share) write_share(encoder, node);
     for (unsigned db = 0; db < node->partitions[0]->databases; db++) {
         const struct partition_tally sum = count_keys(node, db);
         output->hints[db] = (struct rdb_size_hint){sum.keys, sum.expires};

@@ -60,6 +60,17 @@ static uint64_t sample_path(struct io *io, const char *path, uint64_t sum)
     return sum;
 }
 
+/* `paths` has newlines between them. 0: one cannot be read. */
+static uint64_t sample_paths(struct io *io, char *paths)
+{
+    uint64_t sum = 0;
+    for (char *path; (path = strsep(&paths, "\n"));) {
+        sum = sample_path(io, path, sum);
+        if (!sum) break;
+    }
+    return sum;
+}
+
 /* 0: there is none, or the directory cannot be listed, which log_find() reports. */
 static uint64_t find_newest_snapshot(const struct one_start_host *host)
 {
@@ -80,8 +91,8 @@ static struct use describe(const struct one_start_host *host, const struct confi
 {
     struct config_text value;
     CHECK(config_get_one(config, config_slice(option->name), &value));
-    const struct use use = {find_newest_snapshot(host), crc64(0, value.ptr, value.len),
-                            option->names_files ? sample_path(host->io, value.ptr, 0) : 0};
+    struct use use = {find_newest_snapshot(host), crc64(0, value.ptr, value.len), 0};
+    if (option->names_files) use.files = sample_paths(host->io, value.ptr);
     config_text_free(&value);
     return use;
 }

@@ -46,6 +46,7 @@ struct log_found {
     uint64_t cut_bytes; /* of a torn tail, or behind a damage that is repaired, */
     size_t dropped;     /* and so many segments behind that */
     struct redis_files *_Atomic redis_files; /* persist/shard/redis_files.h; malloc'ed, or NULL */
+    _Atomic uint64_t share[PARTITION_COUNT / 64]; /* the partitions that a share of this node has whole */
     /* Set while the files are loaded. */
     uint64_t checksum; /* of all files; only on a cluster member, by shard 0 */
     _Atomic uint16_t shards_loaded;

@@ -83,7 +83,6 @@ static bool send(struct log_save *save, bool is_last)
 /* The partition's sequence stands behind the last record. */
 static bool finish(const struct log_saves *saves, struct log_save *save)
 {
-    if (!saves->crdt) save->failed |= !image_tell_heard(&save->image);
     if (save->home.stream) save->failed |= !home_snapshot_finish(&save->home);
     if (save->partition == LOG_LIBRARY_PARTITION && saves->libraries)
         save->failed |= !source_records_write(saves->libraries, 0, &save->log->epochs, &save->chunks);

@@ -52,11 +52,7 @@ static enum apply_result apply(struct partition *partition, const struct record 
     const struct record_row *row = record_row_of(record->op);
     if (!has_form(record, row) || !partition_database_of(partition, record->keyspace, &db))
         return APPLY_CORRUPT;
-    if (record->op == RECORD_HEARD) {
-        const struct store_peers *peers = partition_peers(partition);
-        if (peers && peers->hear) peers->hear(peers->context, partition, record);
-        return APPLY_DONE;
-    }
+    if (record->op == RECORD_HEARD) return APPLY_DONE; /* only members of 0.1.0 wrote it */
     if (record->op == RECORD_FLUSH) return apply_result_of(mutate_flush(partition, db));
     if (record->op != RECORD_SWAP) return apply_to_key(partition, record, row, db);
     if (!partition_database_of(partition, (uint64_t)record_arg_int(record, 0), &other)) return APPLY_CORRUPT;

@@ -69,19 +69,6 @@ static void tell_databases(struct image *image)
     }
 }
 
-bool image_tell_heard(struct image *image)
-{
-    const struct store_peers *peers = partition_peers(image->partition);
-    struct record record = {.op = RECORD_HEARD, .partition = image->partition->id, .key = {"", 0}};
-    struct reply room = {0};
-    if (!peers || !peers->tell_heard) return true;
-    peers->tell_heard(peers->context, image->partition, &record, &room);
-    bool is_told = !room.failed;
-    if (is_told) pass_on(image, &record);
-    reply_free(&room);
-    return is_told;
-}
-
 void image_begin(struct image *image, struct partition *partition,
                  void (*sink)(void *context, const struct record *record), void *context)
 {

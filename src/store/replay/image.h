@@ -43,7 +43,6 @@ bool image_some(struct image *image, uint64_t bytes);
 /* The partition has changed: `record` as the environment's sink got it. */
 void image_follow(struct image *image, const struct record *record);
 /* Behind the last piece: what the partition has of other nodes' changes, if there are any. */
-bool image_tell_heard(struct image *image); /* false: no memory */
 void image_end(struct image *image);
 
 #endif

@@ -10,16 +10,16 @@ import sys
 import tempfile
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from archives import archived, contents, new_bucket  # noqa: E402
-from backups import (HOLDERS, WITNESS, commands, expect_restored, filled, follow, go_back,  # noqa: E402
+from archives import archived, contents, new_bucket, refuses  # noqa: E402
+from backups import (HOLDERS, RESTORING, WITNESS, commands, expect_restored, filled, follow, go_back,  # noqa: E402
                      restore_rdb_files, start_all, stop_all)
 from cluster import QUICK, Cluster, end, number  # noqa: E402
 from harness import Suite, equal, reference, true, wait_until  # noqa: E402
-from homes import start_again, wait_said  # noqa: E402
 from placement import fill, local_keys, set_factor  # noqa: E402
 from server import PATIENCE_S  # noqa: E402
 
 WARNING, MARK = b"only one node's share", b'weft-share'
+ANYWAY = '--repair', 'yes'
 
 suite = Suite('backup')
 
@@ -50,7 +50,7 @@ def save_rdb(s):
 # -- a share says so
 
 @suite.test
-def files_of_a_share_say_so(t):
+def files_of_a_share_say_so_and_never_pass_for_all_data(t):
     with filled(t, 2) as cluster:
         files = {node: save_rdb(s) for node, s in cluster.nodes.items()}
         keys = local_keys(cluster, 1)
@@ -66,14 +66,18 @@ def files_of_a_share_say_so(t):
             expect_export(s, True, *s.command()[1:])
         one = cluster.nodes[1]
         expect_export(one, True, '--dir', one.dir)
-        equal(expect_export(one, True, '--import', files[1]).count(MARK), 1)
-        imported = t.start(['--import', files[1]])
+        equal(expect_export(one, True, '--import', files[1], *ANYWAY).count(MARK), 1)
+        refuses(t.start(['--import', files[1]], start=False), 'of 256 partitions are missing')
         true(0 < keys < len(cluster.data), 'it is a share')
-        equal((imported.conn()('DBSIZE'), imported.log().count(WARNING)), (keys, 1))
+        equal(t.start(['--import', files[1], *ANYWAY]).conn()('DBSIZE'), keys)
+        true(contents(t.start(['--import', files[1], files[3]])) == cluster.data, 'two shares have all keys')
+        expect_export(one, False, '--import', files[2], files[1])
 
-        alone = t.start(['--cluster-node-id', 0], start=False)
+        alone = t.start(['--topology', 'single'], start=False)
         shutil.copytree(one.dir + '/weft-data', alone.dir + '/weft-data')
-        true(WARNING in alone.start().log(), 'a start without the cluster')
+        refuses(alone, "only one member's share")
+        alone.args += ANYWAY
+        equal(alone.start().conn()('DBSIZE'), keys)
         alone.conn()('SAVE')
         end(alone, True)
         expect_export(alone, False, '--dir', alone.dir)  # the data is its own now
@@ -173,7 +177,7 @@ def directories_are_backed_up_and_restored(t):
         spoil(cluster)
         stop_all(cluster)
         for node in cluster.nodes:
-            follow(cluster, node, commands('reference/procedures.md', 'Restore the directories'))
+            follow(cluster, node, commands(RESTORING, 'From the directories of all members'))
         start_all(cluster)
         expect_restored(cluster, 1)
 
@@ -186,29 +190,6 @@ def rdb_files_are_backed_up_and_restored(t):
         spoil(cluster)
         stop_all(cluster)
         restore_rdb_files(cluster, 2)
-
-
-@suite.test
-def a_cut_off_member_waits_with_its_share(t):
-    with Cluster(t, 3, [*QUICK, '--cluster-replication-factor', 2, '--save', '3600 1']) as cluster:
-        cluster.settle(copies=2)
-        lists = ['list:%d' % i for i in range(50)]
-        cluster.nodes[1].conn().pipeline([('RPUSH', key, 'a', 'b') for key in lists])
-        cluster.wait_equal()
-        files = {s: shutil.copy(save_rdb(s), s.dir + '/share.rdb') for s in cluster.nodes.values()}
-        for s, file in files.items():
-            s.kill()
-            shutil.rmtree(s.dir + '/weft-data')
-            s.args += ['--import', file]
-            s.awaits_data = False
-        cluster.network.isolate(3)
-        start_again(*files)
-        wait_said(cluster.nodes[3], b'adds it only when all its seeds answer')
-        cluster.heal()
-        cluster.settle(copies=2)
-        for node, s in cluster.nodes.items():
-            equal([cluster.call(node, 'LRANGE', key, 0, -1) for key in lists], [[b'a', b'b']] * len(lists))
-            true(b'linked with none of its seeds' not in s.log(), 'no node warns while the others wait for it')
 
 
 @suite.test

@@ -1,26 +1,28 @@
 #!/usr/bin/python3
-"""Data without dots gets into a cluster once: a standalone server's, an RDB file's, and that of members of 0.1.0
-(the files in test/released/0.1.0). upgrade_test.py does more with real processes of 0.1.0.
+"""Outside data only founds a cluster: a standalone server's, imported files, and a directory of 0.1.0.
+full_stop_test.py takes whole clusters of 0.1.0 through the last release.
 
     test/blackbox/cluster/adoption_test.py [--server PATH] [name ...]
 """
 import os
+import pathlib
 import shutil
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'released'))
+import loads  # noqa: E402
 import stored  # noqa: E402
 import server as servers  # noqa: E402
-from cluster import at_once, start_member  # noqa: E402
+from archives import refuses  # noqa: E402
+from cluster import Cluster, at_once, start_member  # noqa: E402
 from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 from queries import run  # noqa: E402
 from releases import end  # noqa: E402
 
-suite = Suite('data without dots')
+suite = Suite('outside data')
 DURABLE = ['--appendonly', 'yes']
-HASTY = ['--cluster-start-wait-ms', 200]  # only for a node whose seeds are down: it may serve before it has linked
-PATIENT = ['--cluster-start-wait-ms', 60000]
+KEYS = 300
 
 
 def members(t, size, *args):
@@ -46,10 +48,30 @@ def fill_alone(t, s, *commands):
     shutil.copytree(alone.dir + '/weft-data', s.dir + '/weft-data')
 
 
+def backup(t):
+    path = pathlib.Path(t.start(start=False).dir, 'backup.rdb')
+    path.write_bytes(loads.rdb_file(loads.rdb_strings(KEYS)))
+    return path
+
+
 def data_files(s):
-    directory = s.dir + '/weft-data'
-    return {name: open(os.path.join(directory, name), 'rb').read() for name in os.listdir(directory)
-            if name.endswith(('.image', '.log'))}
+    directory = pathlib.Path(s.dir, 'weft-data')
+    return {path.name: path.read_bytes() for path in directory.iterdir() if path.suffix in ('.image', '.log')}
+
+
+def reply(s, *words):
+    with s.conn() as c:
+        return c.call(*words)[1]
+
+
+def waits(s, why):
+    wait_for(lambda: s.info('cluster')['cluster_waits_for'], lambda text: why in text)
+    true(reply(s, 'GET', 'k').startswith(b'LOADING'), 'it does not serve')
+
+
+def wait_size(nodes, size):
+    for s in nodes:
+        equal(wait_for(lambda s=s: reply(s, 'DBSIZE'), lambda got: isinstance(got, int)), size)
 
 
 @suite.test
@@ -69,71 +91,111 @@ def nodes_that_start_with_one_rdb_file_hold_it_once(t):
 
 
 @suite.test
-def a_server_adds_the_keys_that_its_cluster_lacks(t):
-    first, second, third = members(t, 3, *DURABLE, *PATIENT)
-    fill_alone(t, first, 'RPUSH both first', 'SET one 1')
+def different_sources_wait_until_a_command_chooses_one(t):
+    first, second, empty = nodes = members(t, 3, *DURABLE, '--save', '3600 1')
+    fill_alone(t, first, 'RPUSH both first')
     fill_alone(t, second, 'RPUSH both second', 'SADD two a b')
-    fill_alone(t, third, 'SET three 3')
-    start(first, *HASTY, '--cluster-join', 'discard')  # the first node keeps everything
-    start(second, '--cluster-seeds', '127.0.0.1:%d,127.0.0.1:%d' % (first.cluster_port, second.cluster_port))
-    start(third, '--cluster-join', 'discard')
-    for s in first, second, third:
-        wait_for(lambda: run(s, 'SCARD two'), [2])
-        equal(run(s, 'LRANGE both 0 -1', 'GET one', 'DBSIZE'), [[b'first'], b'1', 3])
-    run(first, 'DEL two')
-    wait_for(lambda: run(second, 'EXISTS two'), [0])
+    with t.start(['--dir', second.dir, *DURABLE]) as alone:
+        reply(alone, 'FUNCTION', 'LOAD', "#!lua name=own\nredis.register_function('f', function() return 1 end)")
+    before = data_files(second)
+    for s in nodes:
+        start(s, awaits_data=False)
+    for s in nodes:
+        waits(s, 'It has other outside data')
+    true(b'would lack data' in reply(empty, 'CLUSTER', 'CREATE'), 'an empty node founds nothing')
+    equal(reply(first, 'CLUSTER', 'CREATE'), b'OK')
+    wait_size([first, empty], 1)
+    waits(second, 'This node is refused')
+    true(b'This node is refused' in reply(second, 'CLUSTER', 'CREATE'), 'it founds no second cluster')
     end(second)
-    equal(run(start(second), 'DBSIZE'), [2], 'a restart does not add them again')
+    equal(data_files(second), before)
+    for args in ('--cluster-join', 'discard'), ():
+        equal(run(start(second, *args), 'LRANGE both 0 -1', 'DBSIZE', 'FUNCTION LIST'), [[b'first'], 1, []])
+        second.kill()
+    equal(run(first, 'FUNCTION LIST'), [[]])
 
 
 @suite.test
-def the_newest_data_goes_first(t):
-    older, newer = members(t, 2, *DURABLE)
-    fill_alone(t, older, 'SET key older')
-    fill_alone(t, newer, 'SET key newer')
-    at_once(start, [older, newer])
-    equal(run(older, 'GET key') + run(newer, 'GET key'), [b'newer'] * 2)
+def an_old_disk_never_overrides_an_import_even_of_the_same_file(t):
+    path = backup(t)
+    importer, empty, old = nodes = members(t, 3, *DURABLE)
+    at_once(lambda s: start(s, *['--import', path] * (s is importer)), nodes)
+    equal(run(old, 'SET damage 1', 'WAIT 2 0'), [b'OK', 2])
+    for s in nodes:
+        end(s)
+    importer.args += ['--import', str(shutil.copy(path, importer.dir))]
+    old.args += importer.args[-2:]
+    refuses(old, 'Move weft-data away')
+    del old.args[-2:]
+    for s in importer, empty:
+        shutil.rmtree(s.dir + '/weft-data')
+        waits(start(s, awaits_data=False), 'It does not answer')
+    start(old, '--cluster-start-wait-ms', 0)
+    waits(importer, 'This node is refused')
+    for s in empty, old:
+        s.kill()
+        shutil.rmtree(s.dir + '/weft-data')
+    at_once(start, [empty, old])
+    wait_size(nodes, KEYS)
 
 
 @suite.test
-def a_stop_before_its_turn_changes_no_file(t):
-    s = members(t, 2, *DURABLE, '--save', '3600 1')[0]
-    stored.unpack('0.1.0/member-1', s.dir)
-    before = data_files(s)
-    true(before, 'there are files')
+def a_former_member_that_has_run_alone_founds_a_new_cluster(t):
+    nodes = members(t, 2, *DURABLE)
+    at_once(start, nodes)
+    first_id = nodes[0].info('cluster')['cluster_id']
+    equal(run(nodes[0], 'SET a 1', 'WAIT 1 0'), [b'OK', 1])
+    end(nodes[0])
+    with t.start(['--dir', nodes[0].dir, '--topology', 'single']) as alone:
+        run(alone, 'SET b 2')
+    waits(start(nodes[0], awaits_data=False), 'This node is refused')
+    nodes[1].restart(without_data=True)
+    wait_size(nodes, 2)
+    true(nodes[1].info('cluster')['cluster_id'] != first_id, 'it has drawn another ID')
+
+
+@suite.test
+def nobody_serves_without_all_shares(t):
+    path = backup(t)
+    one, two = nodes = members(t, 2, *DURABLE, '--topology', 'partitioned', '--cluster-start-wait-ms', 0)
+    for s in nodes:
+        start(s, '--import', path, '--import-share', '1/2', awaits_data=False)
+    for s in nodes:
+        waits(s, 'no node has some of it')
+        true(b'would lack data' in reply(s, 'CLUSTER', 'CREATE'), 'a share founds nothing')
+    two.kill()
+    obstacle = pathlib.Path(two.dir, 'weft-data', 'home', 'in the way')   # it fails before its snapshot
+    obstacle.mkdir(parents=True)
+    two.args += ['--import', str(path), '--import-share', '2/2']
+    refuses(two, 'Its data files are unchanged')
+    shutil.rmtree(obstacle.parent)
+    wait_until(lambda: data_files(one), 60, 'the other node has saved its share')
+    wait_for(lambda: one.info('cluster')['cluster_waits_for'], lambda text: 'saving' not in text)
+    one.kill()
+    waits(start(one, awaits_data=False), 'It does not answer')
+    start(two)
+    wait_size(nodes, KEYS)
+
+
+@suite.test
+def a_directory_of_0_1_0_opens_whole_and_never_merges(t):
+    nodes = members(t, 2, *DURABLE, '--save', '3600 1')
+    for node, s in enumerate(nodes, 1):
+        stored.unpack('0.1.0/member-%d' % node, s.dir)
+    before = [data_files(s) for s in nodes]
+    true(all(before), 'there are files')
     for stop in end, servers.Server.kill:
-        start(s, '--cluster-start-wait-ms', 0, awaits_data=False)
-        with s.conn() as c:
-            true(c.call('DBSIZE')[1].startswith(b'LOADING'), 'it waits for its former peer')
-        stop(s)
-        equal(data_files(s), before)
-    stored.assert_holds(start(s, '--cluster-upgrade-source', 'yes'), '0.1.0/member-1')
-
-
-@suite.test
-def a_former_member_that_comes_late_reapplies_its_own_changes_once(t):
-    first, late = members(t, 2, *DURABLE, *PATIENT)
-    stored.unpack('0.1.0/member-1', first.dir)
-    stored.unpack('0.1.0/member-2', late.dir)
-    start(first, *HASTY, '--cluster-upgrade-source', 'yes')
-    counter = int(run(first, 'GET string:int')[0])
-    run(first, 'DEL list:large', 'HSET hash:small from-2 newer')
-    end(first)
-    start(first, *HASTY)  # it still knows what its copy had covered
-    start(late)
-    equal([late.info('cluster')['cluster_%s_changes' % name] for name in ('returned', 'outdated')], ['5', '1'])
-    wait_for(lambda: run(first, 'GET only-on-2'), [b'b'])
-    late.kill()
-    for name in data_files(late):  # as if it had crashed before its first snapshot was complete
-        os.remove(os.path.join(late.dir, 'weft-data', name))
-    stored.unpack('0.1.0/member-2', late.dir)
-    equal(start(late).info('cluster')['cluster_returned_changes'], '0')
-    late.kill()
-    start(late)
-    for s in first, late:
-        wait_for(lambda: run(s, 'GET string:int'), [b'%d' % (counter + 1000)])
-        equal(run(s, 'EXISTS list:large string:medium', 'HGET hash:small from-2', 'LPOS list:small from-2 RANK 2'),
-              [0, b'newer', None])
+        for s in nodes:
+            start(s, awaits_data=False)
+        for s in nodes:
+            waits(s, 'start the cluster once with 0.5.0')
+        for s in nodes:
+            stop(s)
+        equal([data_files(s) for s in nodes], before)
+    waits(start(nodes[0], awaits_data=False), 'It does not answer')
+    equal(reply(nodes[0], 'CLUSTER', 'CREATE'), b'OK')
+    Cluster.of(nodes[0]).settle(up_to='ready')
+    stored.assert_holds(nodes[0], '0.1.0/member-1')
 
 
 if __name__ == '__main__':

@@ -1,11 +1,10 @@
 #!/usr/bin/python3
 """Bloom filters in a cluster (src/bloom/merge.c). Random histories are in test/unit/crdt/crdt_bloom_test.c."""
 import os
-import shutil
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import Cluster, at_once, end, restart_all  # noqa: E402
+from cluster import Cluster, at_once, restart_all  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import ALWAYS, change, homed, insist, others  # noqa: E402
 from placement import set_factor  # noqa: E402
@@ -116,13 +115,9 @@ def nodes_that_import_one_file_hold_one_generation(t):
     model = t.start(['--save-rdb', 'yes'])
     count = sum(model.conn()('BF.MADD', 'f', *items(0)))
     model.conn()('SAVE')
-    with Cluster(t, 2, FAST + ALWAYS) as cluster:
+    with Cluster(t, 2, FAST + ALWAYS + ('--import', os.path.join(model.dir, 'weft-data', 'weft.rdb'))) as cluster:
         cluster.network.isolate(1)
-        for node, server in cluster.nodes.items():
-            end(server, False)
-            shutil.rmtree(os.path.join(server.dir, 'weft-data'))
-            server.args += ['--import', os.path.join(model.dir, 'weft-data', 'weft.rdb')]
-            server.start()
+        for node in cluster.nodes:
             count += sum(cluster.call(node, 'BF.MADD', 'f', *items(node)))
         cluster.heal()
         wait_merged(cluster, 'f', items(0, 1, 2))

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""`cluster-name`: founding, joining, naming a running cluster, and two clusters that meet."""
+"""Founding and joining with and without a `cluster-name`, naming a running cluster, and two clusters that meet."""
 import os
 import pathlib
 import shutil
@@ -76,7 +76,7 @@ def new_nodes_wait_for_the_standalone_server_among_their_seeds(t):
     subprocess.run([os.path.join(servers.ROOT, 'test', 'certificates.sh'), alone.dir, 'node'], check=True)
     tls = ['--tls-cluster', 'yes', '--tls-cert-file', alone.dir + '/node.crt', '--tls-key-file',
            alone.dir + '/node.key', '--tls-ca-cert-file', alone.dir + '/ca.crt']
-    for topology, more in ('active-active', []), ('partitioned', []), ('consistent', tls):
+    for topology, more in ('active-active', ['--cluster-name', '']), ('partitioned', []), ('consistent', tls):
         ports = [servers.free_port() for _ in range(3)]
         nodes = [start(t, node, '--topology', topology, *more, port=port, seeds=ports, start=node < 3)
                  for node, port in enumerate(ports, 1)]
@@ -91,7 +91,13 @@ def new_nodes_wait_for_the_standalone_server_among_their_seeds(t):
 
 @suite.test
 def a_new_disk_waits_while_it_is_cut_off_and_a_member_does_not(t):
-    with Cluster(t, 3, args=[*NAMED, '--topology', 'partitioned']) as cluster:
+    for args in [*NAME, '--topology', 'partitioned'], ['--topology', 'active-active']:
+        check_new_disk(t, args)
+        t.stop_all()
+
+
+def check_new_disk(t, args):
+    with Cluster(t, 3, args=[*STORED, *args]) as cluster:
         founded, third = common_id(*cluster.nodes.values()), cluster.nodes[3]
         cluster.call(1, 'SET', 'k', 'old')
         cluster.call(1, 'WAIT', 1, 0)
@@ -204,15 +210,6 @@ def a_load_at_the_home_spares_the_functions_of_a_cluster_that_merges(t):
 
 
 @suite.test
-def an_importer_warns_of_a_silent_seeds_old_disk(t):
-    s = start(t, 1, seeds=[servers.free_port()], start=False)
-    path = pathlib.Path(s.dir, 'backup.rdb')
-    path.write_bytes(loads.rdb_file(loads.rdb_strings(1)))
-    s.args += ['--import', str(path)]
-    waits(s.start(), 'for a restore with an empty `dir`')
-
-
-@suite.test
 def a_cluster_of_the_last_release_is_named_node_by_node(t):
     with Cluster(t, 3, first=2, args=STORED, binary=releases.released_server(releases.LAST)) as cluster:
         cluster.call(1, 'SET', 'k', 'old')
@@ -223,22 +220,23 @@ def a_cluster_of_the_last_release_is_named_node_by_node(t):
             s.args += args
             releases.replace(s, t.options.server)
             cluster.settle()
-            wait_for(lambda s=s: 'unnamed-cluster' in causes(s), not args)
         equal((common_id(*cluster.nodes.values()), cluster.call(3, 'GET', 'k')), ('0' * 16, b'old'))
 
 
 @suite.test
-def without_a_name_only_a_node_that_was_never_a_member_takes_the_id(t):
+def without_a_name_only_a_node_that_has_had_no_key_gives_its_id_up(t):
     """Home keys leave no trace in a node's version vectors."""
     member = create(start(t, 1))
-    common_id(member, start_member(t, 2, *STORED, seeds=[member.cluster_port]))
-    old = start_member(t, 3, *STORED, '--cluster-home-keys', '*')
-    wait_for(lambda: call(old, 'SET', 'k', 'old'), b'OK')
-    true(b'no cluster-name' in call(old, 'CLUSTER', 'CREATE'), 'it needs no command')
-    old.args += ['--cluster-seeds', '127.0.0.1:%d' % member.cluster_port]
-    old.restart()
-    says(old, b'TWO CLUSTERS')
-    equal((field(old, 'id'), call(member, 'GET', 'k')), ('0' * 16, None))
+    vacant = [start_member(t, node, *STORED) for node in (2, 3)]
+    equal(meet(*vacant), b'OK')
+    common_id(*vacant)
+    for node, args in (4, []), (5, ['--cluster-home-keys', '*']):
+        old = start_member(t, node, *STORED, *args)
+        wait_for(lambda s=old: call(s, 'SET', 'k', 'old'), b'OK')
+        own_id = field(old, 'id')
+        meet(member, old)
+        says(old, b'TWO CLUSTERS')
+        equal((field(old, 'id'), call(old, 'GET', 'k'), call(member, 'GET', 'k')), (own_id, b'old', None))
 
 
 @suite.test

@@ -9,7 +9,6 @@ import socket
 import struct
 import subprocess
 import sys
-import tempfile
 import threading
 import time
 
@@ -505,34 +504,6 @@ def all_lose_their_power(t):
             with contextlib.suppress(AssertionError):   # the comparison below shows what differs
                 wait_until(lambda: values(cluster.wait_equal()) == values(before), 30, 'all has returned')
             equal(values(cluster.wait_equal()), values(before))
-
-
-@suite.test
-def a_server_with_data_joins(t):
-    for join in 'merge', 'discard':
-        alone = t.start(args=['--save', '3600 1000000'])
-        with alone.conn() as c:
-            c('MSET', 'own', 1, 'both', 'own')
-            c('HSET', 'h', 'a', 1)
-            c('RPUSH', 'list', 'a', 'b')
-            c('XADD', 'x', '5-5', 'a', 1)
-            c('XGROUP', 'CREATE', 'x', 'g', 0)
-            c('XREADGROUP', 'GROUP', 'g', 'own', 'STREAMS', 'x', '>')
-            c('SAVE')
-        with Cluster(t, 2, first=1) as cluster, tempfile.TemporaryDirectory(prefix='weft-test-') as data:
-            alone.copy_data(data)
-            with cluster.nodes[1].conn() as c:
-                c('SET', 'both', 'theirs')
-            cluster.add(2, '--dir', data, '--cluster-join', join)
-            wanted = {b'both': b'theirs'}
-            if join == 'merge':
-                wanted.update({b'own': b'1', b'h': ((b'a', b'1'),), b'list': [b'a', b'b'],
-                               b'x': [[b'5-5', [b'a', b'1']]]})
-            wait_until(lambda: {k: v[1] for k, v in cluster.contents(1).items()} == wanted, 10, join)
-            both = cluster.wait_equal()
-            if join == 'merge':
-                equal(both[b'x'][3], [(b'g', b'5-5', [b'own'], [(b'5-5', b'own', 1)])])
-            t.stop_all()    # while node 2 has its directory
 
 
 @suite.test

@@ -1,6 +1,5 @@
 #!/usr/bin/python3
-"""Commands on a node that is still copying or is cut off, also if it began to serve alone
-(src/cluster/wholeness/late_join.c)."""
+"""Commands on a node that is still copying or is cut off, also if it has first been an empty cluster of its own."""
 import contextlib
 import os
 import random
@@ -8,16 +7,15 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import QUICK, Cluster  # noqa: E402
-from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
+from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, insist, others, wait_home, wait_said  # noqa: E402
 from newest import check_blocking, check_dialogues, show, talk, words_of  # noqa: E402
-from placement import holders, key_on, placed  # noqa: E402
+from placement import key_on, placed  # noqa: E402
 import web  # noqa: E402
 
 suite = Suite('joining')
 
 ARGS = ['--cluster-grace-ms', 600000, '--cluster-backlog-size', '1mb']
-JOINS_LATE = b'began to serve without the data'
 DATA = """
 SET @string old; JSON.SET @document $ '{"n":1,"a":[1]}'; BF.ADD @filter old; RPUSH @jobs a b c d; SADD @set a b
 ZADD @ranks 1 a 2 b 3 c; XADD @stream 1 f a; XADD @stream 2 f b; SET @moved 1
@@ -69,12 +67,9 @@ def is_ready(server):
 
 
 @contextlib.contextmanager
-def slow_to_copy(t, *args, has_seeds=False):
+def slow_to_copy(t, *args):
     """Node 1 has DATA under {k0}. Node 2 has not started, and would take minutes to copy that partition."""
     with Cluster(t, 2, [*ARGS, *args], first=1, http=True) as cluster:
-        if has_seeds:
-            cluster.lose(1)
-            cluster.add(1, '--cluster-seeds', cluster.network.address(2), settles=False)
         noise = random.Random(1)
         with cluster.nodes[1].conn() as c:
             c.pipeline([('MSET', '{k0}ballast%d' % i, noise.randbytes(10000), i % 20, 1) for i in range(1000)])
@@ -84,14 +79,12 @@ def slow_to_copy(t, *args, has_seeds=False):
         yield cluster
 
 
-def join_late(cluster, has_seeds):
-    """Node 2 takes a write alone, and then meets node 1."""
-    cluster.network.isolate(2)
-    late = cluster.add(2, *QUICK, *([] if has_seeds else ['--cluster-seeds', '']), settles=False)
-    talk(late.conn(), 'INCR own => 1')
-    cluster.network.heal()
-    if not has_seeds:
-        cluster.call(1, 'CLUSTER', 'MEET', '127.0.0.1', late.port, cluster.network.port(2))
+def join_late(cluster, meets=1):
+    """Node 2 serves an empty cluster of its own, until node `meets` gets CLUSTER MEET."""
+    late = cluster.add(2, *QUICK, '--cluster-seeds', '', settles=False)
+    talk(late.conn(), 'GET own => null')
+    cluster.call(meets, 'CLUSTER', 'MEET', '127.0.0.1', cluster.nodes[3 - meets].port, cluster.network.port(3 - meets))
+    wait_said(late, b'it gives its own cluster up')
     return late
 
 
@@ -117,74 +110,15 @@ def a_new_node_refuses_commands_while_it_copies(t):
 
 @suite.test
 def a_node_that_served_alone_refuses_commands_while_it_copies(t):
-    for has_seeds, args in (True, []), (False, []), (True, ['--consistency', 'causal']):
+    for meets, args in (1, []), (2, ['--cluster-replication-factor', 2]), (1, ['--consistency', 'causal']):
         with slow_to_copy(t, *args) as cluster:
-            late = join_late(cluster, has_seeds)
-            wait_for(lambda: show(late.conn().call('GET', 'own'))[:8], '-LOADING')
-            wait_said(late, JOINS_LATE)
+            late = join_late(cluster, meets)
+            wait_said(late, b'Linked with node 1')
             check_refusals(late, 'LOADING', '{k0}')
             equal((is_ready(late), cluster.info(2)['cluster_state']), (False, 'joining'))
             finish_copy(cluster)
-            talk(late.conn(), PROBES + 'INCR own => 2', '{k0}')
-            equal(cluster.wait_equal()[b'own'][1], b'2')
-            true(JOINS_LATE not in cluster.nodes[1].log(), 'the established node has kept serving')
-        t.stop_all()
-
-
-@suite.test
-def of_two_nodes_that_served_alone_only_the_one_that_lacks_data_waits(t):
-    with slow_to_copy(t, *QUICK, has_seeds=True) as cluster:
-        cluster.network.isolate(2)
-        late = cluster.add(2, *QUICK, settles=False)
-        cluster.settle(up_to='ready')
-        cluster.network.heal()
-        wait_for(lambda: show(late.conn().call('GET', 'own'))[:8], '-LOADING')
-        talk(cluster.nodes[1].conn(), PROBES, '{k0}')
-        finish_copy(cluster)
-        true(JOINS_LATE not in cluster.nodes[1].log(), 'the other node has kept serving')
-
-
-@suite.test
-def of_two_nodes_that_wrote_alone_the_one_that_has_caught_up_serves(t):
-    """Once {k0} fills the slow link, the requests of node 1 wait behind it. So node 2 first has to copy over a hundred
-    small partitions, which takes many more round trips than node 1 needs for one."""
-    with slow_to_copy(t, *QUICK, has_seeds=True) as cluster:
-        noise = random.Random(2)
-        cluster.nodes[1].conn().pipeline([('SET', 'small%d' % i, noise.randbytes(500)) for i in range(1000)])
-        cluster.wait_stable()
-        late = join_late(cluster, True)
-        wait_for(lambda: show(late.conn().call('GET', 'own'))[:8], '-LOADING')
-        talk(cluster.nodes[1].conn(), PROBES + 'GET own => 1', '{k0}')
-        finish_copy(cluster)
-        true(JOINS_LATE not in cluster.nodes[1].log(), 'the other node has kept serving')
-
-
-@suite.test
-def two_nodes_that_both_wrote_alone_do_not_wait_for_each_other(t):
-    """Either may be the first to have caught up, since both repairs share the slow link."""
-    with slow_to_copy(t, *QUICK, has_seeds=True) as cluster:
-        late = join_late(cluster, True)
-        wait_said(late, b'Linked with node 1')
-        finish_copy(cluster)
-        equal(cluster.wait_equal()[b'own'][1], b'1')
-        cluster.wait_stable()
-        cluster.settle(up_to='ready')
-        talk(late.conn(), PROBES, '{k0}')
-        true(not all(JOINS_LATE in s.log() for s in cluster.nodes.values()), 'one node has kept serving')
-
-
-@suite.test
-def with_a_factor_a_node_that_served_alone_forwards_commands_while_it_copies(t):
-    for factor in 1, 2:
-        with slow_to_copy(t, '--cluster-replication-factor', factor, '--cluster-forward-when-unfit', 'no') as cluster:
-            late = join_late(cluster, True)
-            wait_until(lambda: late.conn().call('GET', '{k0}string')[1] == b'old', 60, 'it forwards')
             talk(late.conn(), PROBES, '{k0}')
-            equal(holders(cluster, '{k0}'), {1}, 'it is still copying')
-            finish_copy(cluster)
-            cluster.settle(copies=factor)
-            true(2 in holders(cluster, '{k0}'), 'the partition was meant for it')
-            talk(late.conn(), 'JSON.GET {k0}document $.n => [2]\nBF.CARD {k0}filter => 2\nINCR own => 2')
+            equal(cluster.info(2)['cluster_id'], cluster.info(1)['cluster_id'])
         t.stop_all()
 
 

@@ -69,60 +69,57 @@ def remove_data(server):
     shutil.rmtree(os.path.join(server.dir, 'weft-data'))
 
 
-def start_with(server, *args):
-    kept, server.args = server.args, server.args + list(args)
-    server.start()
-    server.args = kept
-
-
 # ---- imports ----
 
-def import_apart(t, *args):
+def import_on_all(t, *args):
     path, before, after = make_model(t)
-    with Cluster(t, 3, FAST + ALWAYS + args) as cluster:
-        for node, server in cluster.nodes.items():
-            remove_data(server)
-            cluster.network.isolate(node)
-        for node in 1, 2:
-            start_with(cluster.nodes[node], '--import', path)
-            true(contents(cluster.nodes[node]) == before, 'a node alone has the file')
+    with Cluster(t, 3, FAST + ALWAYS + args + ('--import', path)) as cluster:
+        wait_contents(cluster, before)
         edit(cluster.nodes[1])
-        start_with(cluster.nodes[3], '--import', path)
-        cluster.heal(settles=False)
-        if '--cluster-replication-factor' in args:
-            cluster.settle(copies=2)
         wait_contents(cluster, after)
 
 
 @suite.test
-def nodes_that_import_one_file_while_cut_off_hold_it_once(t):
-    import_apart(t)
+def nodes_that_import_one_file_hold_it_once(t):
+    import_on_all(t)
 
 
 @suite.test
 def so_do_nodes_with_a_factor(t):
-    import_apart(t, '--cluster-replication-factor', 2)
+    import_on_all(t, '--cluster-replication-factor', 2)
 
 
 @suite.test
-def a_late_import_keeps_what_expired_in_the_file_but_was_renewed(t):
+def so_do_nodes_with_home_keys(t):
+    import_on_all(t, '--cluster-home-keys', '*')
+
+
+@suite.test
+def a_late_founder_keeps_what_expired_in_the_file_but_was_renewed(t):
     model = t.start(['--save-rdb', 'yes'])
     with Cluster(t, 2, FAST + ALWAYS) as cluster:
-        for node, server in cluster.nodes.items():
-            remove_data(server)
-            cluster.network.isolate(node)
-        c = model.conn()
+        early, late = cluster.nodes.values()
         soon = int(time.time() * 1000) + 15000
-        c.pipeline([('SET', 'text', 'v', 'PXAT', soon), ('SET', 'gone', 'v', 'PXAT', soon),
-                    ('HSET', 'hash', 'a', 1, 'b', 2), ('HPEXPIREAT', 'hash', soon, 'FIELDS', 1, 'a'), ('SAVE',)])
-        path = os.path.join(model.dir, 'weft-data', 'weft.rdb')
-        start_with(cluster.nodes[1], '--import', path)
+        model.conn().pipeline([('SET', 'text', 'v', 'PXAT', soon), ('SET', 'gone', 'v', 'PXAT', soon),
+                               ('HSET', 'hash', 'a', 1, 'b', 2), ('HPEXPIREAT', 'hash', soon, 'FIELDS', 1, 'a'),
+                               ('SAVE',)])
+        for server in early, late:
+            remove_data(server)
+            server.args += ['--import', os.path.join(model.dir, 'weft-data', 'weft.rdb')]
+        obstacle = os.path.join(late.dir, 'weft-data', 'home')     # it fails before its snapshot
+        os.makedirs(obstacle + '/in the way')
+        late.launch()
+        early.awaits_data = False
+        early.start()
+        equal(late.process.wait(60), 1)
+        late.kill()
+        wait_until(lambda: early.conn().call('CLUSTER', 'CREATE') and cluster.info(1)['cluster_state'] == 'serving', 60,
+                   'it serves without the other')
         equal([cluster.call(1, 'PERSIST', 'text'), cluster.call(1, 'HPERSIST', 'hash', 'FIELDS', 1, 'a')], [1, [1]])
         wait_until(lambda: not cluster.call(1, 'EXISTS', 'gone'), 60, 'the TTLs of the file pass')
-        wanted = contents(cluster.nodes[1])
-        start_with(cluster.nodes[2], '--import', path)
-        equal([cluster.call(2, 'GET', 'text'), cluster.call(2, 'HKEYS', 'hash')], [None, [b'b']])
-        cluster.heal()
+        wanted = contents(early)
+        shutil.rmtree(obstacle)
+        late.start()
         wait_contents(cluster, wanted)
 
 
@@ -131,47 +128,13 @@ def an_import_beyond_maxmemory_deletes_no_key_of_a_peer(t):
     model = t.start(['--save-rdb', 'yes'])
     model.conn().pipeline([*(('SET', i, os.urandom(10000)) for i in range(3000)), ('SAVE',)])
     path = os.path.join(model.dir, 'weft-data', 'weft.rdb')
-    with Cluster(t, 2, FAST + ('--cluster-eviction', 'independent')) as cluster:
-        for node, server in cluster.nodes.items():
-            end(server, False)
-            shutil.rmtree(os.path.join(server.dir, 'weft-data'), ignore_errors=True)
-            cluster.network.isolate(node)
-        start_with(cluster.nodes[1], '--import', path)
-        start_with(cluster.nodes[2], '--import', path, '--maxmemory', '16mb', '--maxmemory-policy', 'allkeys-lru')
+    small = '--maxmemory', '16mb', '--maxmemory-policy', 'allkeys-lru'
+    with Cluster(t, 2, FAST + ('--cluster-eviction', 'independent', '--import', path),
+                 each=lambda node: small * (node == 2)) as cluster:
         wait_until(lambda: cluster.call(2, 'DBSIZE') < 2000, 60, 'it evicts')
         cluster.call(2, 'SET', 'last', 1)
-        cluster.heal()
         cluster.wait_stable()
         equal(cluster.call(1, 'EXISTS', *range(3000)), 3000)
-
-
-def import_again(t, *args):
-    path, before, after = make_model(t)
-    with Cluster(t, 3, ALWAYS + args + ('--cluster-start-wait-ms', 60000)) as cluster:
-        for step, wanted in ((None, before), (edit, after), (lambda s: insist(s, 'FLUSHALL'), before)):
-            if args:
-                cluster.settle()
-            if step:
-                step(cluster.nodes[1])
-            cluster.wait_stable()
-            end(cluster.nodes[3], True)
-            start_with(cluster.nodes[3], '--import', path)
-            if args:
-                cluster.settle()
-                wait_until(lambda w=wanted: insist(cluster.nodes[1], 'DBSIZE') == len(w) == int(
-                    cluster.nodes[1].conn()('EXISTS', *w)), 60, 'the home has the keys')
-            wait_contents(cluster, wanted)
-        true(b'so they are not added again' in cluster.nodes[3].log(), 'the log says what it has left out')
-
-
-@suite.test
-def a_file_is_imported_again_only_into_an_emptied_cluster(t):
-    import_again(t)
-
-
-@suite.test
-def home_keys_count_as_keys_for_that(t):
-    import_again(t, '--cluster-home-keys', '*')
 
 
 @suite.test
@@ -182,14 +145,17 @@ def a_dump_in_the_directory_revives_no_key(t):
         if node == 1:
             shutil.copy(path, os.path.join(server.dir, 'dump.rdb'))
     with Cluster(t, 3, ALWAYS + ('--cluster-start-wait-ms', 60000), prepare=put_dump) as cluster:
-        true(not os.path.exists(os.path.join(cluster.nodes[1].dir, 'dump.rdb')), 'it is renamed')
+        one = cluster.nodes[1]
+        true(not os.path.exists(os.path.join(one.dir, 'dump.rdb')), 'it is renamed')
         cluster.wait_stable()
         cluster.call(2, 'FLUSHALL')
         wait_contents(cluster, {})
-        remove_data(cluster.nodes[1])
-        put_dump(1, cluster.nodes[1])   # as if it could not be renamed
-        cluster.nodes[1].start()
-        wait_contents(cluster, {})
+        remove_data(one)
+        put_dump(1, one)   # as if it could not be renamed
+        one.awaits_data = False
+        one.start()
+        wait_until(lambda: 'is refused' in cluster.info(1)['cluster_waits_for'], 60, 'it is refused')
+        equal(cluster.call(2, 'DBSIZE'), 0)
 
 
 # ---- moves ----

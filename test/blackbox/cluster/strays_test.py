@@ -55,7 +55,7 @@ def an_old_disk_is_refused_after_a_restore(t):
             set_all(cluster, 1, 'new')
             old.awaits_data = False
             old.start()
-            wait_said(old, b'This node is refused: most members')
+            wait_said(old, b'TWO CLUSTERS')
             true(is_loading(old), 'it serves no old data')
             old.kill()
             shutil.rmtree(os.path.join(old.dir, 'weft-data'))
@@ -69,38 +69,17 @@ def an_old_disk_is_refused_after_a_restore(t):
 
 
 @suite.test
-def an_import_beside_an_old_member_does_not_wait_for_the_emptied_one(t):
-    model = t.start(['--save-rdb', 'yes'])
-    model.conn().pipeline([*[('RPUSH', key, 'a') for key in KEYS], ('SAVE',)])
-    imports = '--import', os.path.join(model.dir, 'weft-data', 'weft.rdb')
-    for second in (), imports:
-        with Cluster(t, 3, ['--topology', 'partitioned', '--cluster-name', 'shop', '--cluster-start-wait-ms', 500,
-                            '--cluster-grace-ms', 3600000]) as cluster:
-            for i in range(30):     # without any keys, the old member would let the importer begin anew
-                cluster.call(3, 'SET', 'old%d' % i, 1)
-            cluster.wait_stable()
-            cluster.call(3, 'SAVE')
-            for server in cluster.nodes.values():
-                server.kill()
-            for node, args in (1, imports), (2, second):
-                wait_said(cluster.add(node, *args, awaits_data=False), b'It does not answer')
-            cluster.nodes[3].start()
-            cluster.settle()
-            for server in cluster.nodes.values():
-                wait_for(lambda s=server: {insist(s, 'LLEN', key) for key in KEYS}, {1})
-            for node in list(cluster.nodes):
-                cluster.lose(node)
-
-
-@suite.test
-def the_last_old_disk_adds_its_home_keys_and_replaces_none(t):
+def a_merge_of_the_last_old_disk_adds_its_home_keys_and_replaces_none(t):
     with Cluster(t, 3, ['--topology', 'consistent', *PATIENT]) as cluster:
         follower = others(cluster, cluster.settle())[0]
         set_all(cluster, follower, 'old')
         cluster.nodes[follower].conn().pipeline([('RPUSH', 'list', 'a'), ('WAITAOF', 1, 2, 0)])
         old = begin_again_without(cluster, follower)
         set_all(cluster, cluster.first[0], 'new')
+        old.awaits_data = False
         cluster.nodes[follower] = old.start()
+        other_id = wait_for(lambda: cluster.info(follower)['cluster_other_id'], bool)
+        equal(cluster.call(follower, 'CLUSTER', 'MERGE', other_id), b'OK')
         cluster.settle()
         wait_for(lambda: insist(old, 'LLEN', 'list'), 1)
         equal({insist(old, 'GET', key) for key in KEYS}, {b'new'})

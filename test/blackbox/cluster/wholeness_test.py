@@ -320,35 +320,6 @@ def after_a_restore_with_home_keys_ready_means_that_commands_work(t):
             equal((number(cluster, node, 'home_keys_moving'), cluster.call(node, 'LLEN', 'list:1')), (0, 3))
 
 
-def import_beside_a_home(t, *args):
-    source = t.start()
-    counters = ['h:%d' % i for i in range(3000)]
-    source.conn().pipeline([('SET', key, 1000) for key in counters])
-    path = os.path.join(source.dir, 'backup.rdb')
-    with open(path, 'wb') as backup:
-        backup.write(back_up(source))
-    with homed(t, 3, '--appendonly', 'yes', *args, http=True) as cluster:
-        home = wait_home(cluster)
-        node = others(cluster, home)[0]
-        importer = cluster.nodes[node]
-        end(importer, True)
-        cluster.network.rates = {(node, other): 2e5 for other in others(cluster, node)}
-        importer.args += ['--import', path]
-        importer.start()
-        wait_until(lambda: is_ready(importer), 120, 'the importing node is ready', 0.002)
-        equal(cluster.call(home, 'EXISTS', *counters), len(counters))
-
-
-@suite.test
-def an_importing_member_is_ready_only_when_the_home_has_its_keys(t):
-    import_beside_a_home(t)
-
-
-@suite.test
-def that_holds_for_imported_keys_of_partitions_that_it_hands_over(t):
-    import_beside_a_home(t, '--cluster-replication-factor', 2)
-
-
 @suite.test
 def a_backup_has_every_home_write_that_was_acknowledged_before_it(t):
     with homed(t, 3, '--appendonly', 'yes', '--save-rdb', 'yes', keys='*') as cluster:

@@ -1,17 +1,14 @@
 #!/usr/bin/python3
-"""The recipe for moving in from a Redis Cluster: one weft replica for each shard, promoted and restarted as members."""
-import concurrent.futures
+"""The recipe for moving in from a Redis Cluster: the members import the RDB files of all its primaries."""
 import os
+import subprocess
 import sys
-import threading
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 import masters  # noqa: E402
 import server as servers  # noqa: E402
 from cluster import Cluster, at_once, direct_members  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from queries import wait_info  # noqa: E402
-from releases import end  # noqa: E402
 from samples import FAR_MS, code, contents  # noqa: E402
 
 suite = Suite('from a Redis Cluster')
@@ -57,45 +54,29 @@ class Client:
         self.rounds += 1
 
 
-def replicate_under_load(t, shards):
-    client, is_over = Client(shards), threading.Event()
-
-    def keep_writing():
-        while not is_over.wait(0.002):
-            client.write()
-    for _ in range(20):
+def fill(shards):
+    client = Client(shards)
+    for _ in range(40):
         client.write()
     client('XGROUP', 'CREATE', 'stream0', 'workers', 0)
     client('XREADGROUP', 'GROUP', 'workers', 'ada', 'STREAMS', 'stream0', '>')
-    with concurrent.futures.ThreadPoolExecutor() as pool:
-        writer = pool.submit(keep_writing)
-        try:
-            replicas = [t.start(['--durable', '--replicaof', '127.0.0.1', s.port]) for s in shards]
-            for replica in replicas:
-                wait_info(replica, master_link_status='up')
-            wanted = client.rounds + 20
-            wait_until(lambda: client.rounds >= wanted or writer.done(), 30, 'more writes are streamed')
-        finally:
-            is_over.set()
-        writer.result()
-    return replicas
 
 
-def switch(shards, replicas, *args):
+def save(shard):
+    path = os.path.join(shard.dir, 'backup.rdb')
+    shard.conn()('CONFIG', 'SET', 'repl-diskless-sync-delay', 0)
+    subprocess.run(['redis-cli', '-p', str(shard.port), '--rdb', path], check=True, capture_output=True, timeout=60)
+    return path
+
+
+def switch(t, shards, args, has_shares):
     for shard in shards:
         shard.conn()('CLIENT', 'PAUSE', 600000, 'WRITE')
-    for shard, replica in zip(shards, replicas):
-        offset = int(shard.info('replication')['master_repl_offset'])
-        wait_until(lambda: int(replica.info('replication')['slave_repl_offset']) >= offset, 30, 'it has all writes')
-        with replica.conn() as c:
-            c('REPLICAOF', 'NO', 'ONE')
-            equal(c('WAITAOF', 1, 0, 0), [1, 0])
-        end(replica)
-    for replica, member in zip(replicas, direct_members(len(replicas)).values()):
-        replica.args = [str(word) for word in (*MEMBER, *member, *args)]
-        os.truncate(replica.log_path, 0)
-    at_once(servers.Server.start, replicas)
-    cluster = Cluster.of(*replicas)
+    files = [save(shard) for shard in shards]
+    members = [t.start([*MEMBER, *member, *args, '--import', *files, *['--import-share', '%d/3' % node] * has_shares],
+                       start=False) for node, member in direct_members(3).items()]
+    at_once(servers.Server.start, members)
+    cluster = Cluster.of(*members)
     cluster.settle()
     return cluster
 
@@ -109,18 +90,19 @@ def all_keys(nodes):
 
 def migrate(t, copies, *args):
     shards = redis_cluster(t, 3)
-    replicas = replicate_under_load(t, shards)
+    fill(shards)
     wanted = all_keys(shards)
-    cluster = switch(shards, replicas, *args)
+    cluster = switch(t, shards, args, copies < 3)
+    members = list(cluster.nodes.values())
     cluster.settle(copies=copies)
     wait_until(lambda: sum(cluster.call(node, 'DBSIZE') for node in cluster.nodes) == len(wanted), 30, 'all keys')
     cluster.wait_stable()
-    got = all_keys(replicas)
+    got = all_keys(members)
     equal(set(got), set(wanted))
     for name in wanted:
         equal(got[name], wanted[name], name)
     equal([len(cluster.call(node, 'FUNCTION', 'LIST')) for node in cluster.nodes], [1, 1, 1])
-    equal(Client(replicas)('INCR', 'counter0'), int(wanted['0 counter0'][2]) + 1)
+    equal(Client(members)('INCR', 'counter0'), int(wanted['0 counter0'][2]) + 1)
 
 
 @suite.test

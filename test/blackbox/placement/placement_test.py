@@ -134,20 +134,6 @@ def copies_go_to_different_zones(t):
 
 
 @suite.test
-def a_standalone_server_adds_only_the_keys_that_the_cluster_lacks(t):
-    with Cluster(t, 3, DURABLE, first=2) as cluster:
-        data = spread(cluster, 1)
-        alone = t.start()
-        with alone.conn() as c:
-            c.pipeline([words for i in range(100) for words in (('RPUSH', 'l%d' % i, 'x'), ('SET', 'own%d' % i, i))])
-            c('CONFIG', 'SET', 'save-rdb', 'yes')
-            c('SAVE')
-        cluster.add(3, '--import', os.path.join(alone.dir, 'weft-data', 'weft.rdb'))
-        cluster.settle(copies=1)
-        expect_whole(cluster, {**data, **{b'own%d' % i: (b'string', b'%d' % i, -1, None) for i in range(100)}})
-
-
-@suite.test
 def bad_settings_are_refused(t):
     with Cluster(t, 1, ['--consistency', 'causal']) as cluster:
         for value, why in ('0', 'between 1 and 63'), ('64', 'between 1 and 63'), ('two', "'all'"), ('2', 'causal'):

@@ -1,8 +1,10 @@
 #!/usr/bin/python3
-"""A cluster of any release opens whole when all its nodes are stopped, and started with this build. No old server runs:
-the nodes start on files from test/released, whose record.py and record_upgrade.py say how they came about.
+"""A cluster of any release opens whole when all its nodes are stopped, and started with this build. The nodes start on
+files from test/released, whose record.py and record_upgrade.py say how they came about. Those of 0.1.0 differ, so the
+last release merges them first.
 
     test/blackbox/upgrade/full_stop_test.py [--server PATH] [name ...]"""
+import contextlib
 import os
 import subprocess
 import sys
@@ -16,7 +18,7 @@ from cluster import QUICK, at_once, restart_all  # noqa: E402
 from harness import Suite, equal, true  # noqa: E402
 from homes import insist  # noqa: E402
 from queries import fails, run  # noqa: E402
-from releases import end  # noqa: E402
+from releases import LAST, begin, end, released_server  # noqa: E402
 from sites import named, site_line  # noqa: E402
 from workloads import (CAUSAL, DURABLE, SMALL_CACHE, Load, archive_args, judge_archive, log_in, overfill,  # noqa: E402
                        secured_members)
@@ -34,9 +36,31 @@ def go_on_writing(nodes, name, *connect):
     return load
 
 
+def upgrade_all(t, nodes):
+    for s in nodes.values():
+        end(s)
+    at_once(lambda s: begin(s, t.options.server), nodes.values())
+
+
+@contextlib.contextmanager
+def through_last_release(t, size, name, args):
+    with stored.restarted(t, size, name, args, binary=released_server(LAST)) as cluster:
+        upgrade_all(t, cluster.nodes)
+        cluster.settle()
+        yield cluster
+
+
+@suite.test
+def members_of_0_1_0_merge_what_only_their_own_wal_has(t):
+    with through_last_release(t, 2, '0.1.0/member', DURABLE) as cluster:
+        cluster.wait_equal()
+        for s in cluster.nodes.values():
+            stored.assert_holds(s, '0.1.0/members-merged')
+
+
 @suite.test
 def a_stop_of_0_1_0_under_load_loses_no_write(t):
-    with stored.restarted(t, 3, '0.1.0/loaded', DURABLE) as cluster:
+    with through_last_release(t, 3, '0.1.0/loaded', DURABLE) as cluster:
         load = go_on_writing(cluster.nodes, '0.1.0/loaded')
         restart_all(cluster)
         load.judge()
@@ -46,13 +70,13 @@ def a_stop_of_0_1_0_under_load_loses_no_write(t):
 
 @suite.test
 def a_causal_cluster_of_0_1_0_opens(t):
-    with stored.restarted(t, 3, '0.1.0/causal', DURABLE + CAUSAL) as cluster:
+    with through_last_release(t, 3, '0.1.0/causal', DURABLE + CAUSAL) as cluster:
         go_on_writing(cluster.nodes, '0.1.0/causal')
 
 
 @suite.test
 def a_full_cache_of_0_1_0_takes_writes(t):
-    with stored.restarted(t, 2, '0.1.0/full-cache', SMALL_CACHE + SNAPSHOTS) as cluster:
+    with through_last_release(t, 2, '0.1.0/full-cache', SMALL_CACHE + SNAPSHOTS) as cluster:
         for node in 2, 1:
             true(len(cluster.call(node, 'KEYS', 'old:*')) > 500, 'it has the old keys')
         for node in 2, 1:
@@ -64,7 +88,7 @@ def a_full_cache_of_0_1_0_takes_writes(t):
 def the_archive_of_0_1_0_goes_on(t):
     with tempfile.TemporaryDirectory() as directory:
         bucket = stored.unpack('0.1.0/loaded-archive', directory) + '/bucket'
-        with stored.restarted(t, 3, '0.1.0/loaded', DURABLE + archive_args(bucket)) as cluster:
+        with through_last_release(t, 3, '0.1.0/loaded', DURABLE + archive_args(bucket)) as cluster:
             judge_archive(t, go_on_writing(cluster.nodes, '0.1.0/loaded'), bucket)
 
 
@@ -73,7 +97,8 @@ def a_cluster_of_0_1_0_opens_with_a_password_and_tls(t):
     nodes = secured_members(t, 3, *DURABLE)
     for node, s in nodes.items():
         stored.unpack('0.1.0/loaded-%d' % node, s.dir)
-    at_once(lambda s: s.start(), nodes.values())
+    at_once(lambda s: begin(s, released_server(LAST)), nodes.values())
+    upgrade_all(t, nodes)
     go_on_writing(nodes, '0.1.0/loaded', log_in)
 
 
@@ -89,13 +114,13 @@ def check_unequal_disks(cluster):
 
 @suite.test
 def a_crash_of_all_with_unequal_wals(t):
-    with stored.restarted(t, 3, '0.1.0/unequal-wal', DURABLE) as cluster:
+    with through_last_release(t, 3, '0.1.0/unequal-wal', DURABLE) as cluster:
         check_unequal_disks(cluster)
 
 
 @suite.test
 def a_stop_of_all_with_unequal_snapshots(t):
-    with stored.restarted(t, 3, '0.1.0/unequal-snapshot', SNAPSHOTS) as cluster:
+    with through_last_release(t, 3, '0.1.0/unequal-snapshot', SNAPSHOTS) as cluster:
         check_unequal_disks(cluster)
 
 
@@ -119,15 +144,6 @@ def without_one(t, size, name, args, **how):
 def add_last(cluster):
     cluster.add(len(cluster.nodes) + 1)
     cluster.settle()
-
-
-@suite.test
-def a_member_of_0_1_0_comes_late(t):
-    """Its increments still count once. Its SET of `both` is older than the cluster's."""
-    with without_one(t, 3, '0.1.0/unequal-wal', DURABLE) as cluster:
-        equal(cluster.wait_equal()[b'counter'][1], b'11011')
-        add_last(cluster)
-        check_unequal_disks(cluster)
 
 
 def check_late_member(t, release):

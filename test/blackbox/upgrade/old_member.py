@@ -1,17 +1,13 @@
 """The cluster port of a serving member of a release up to 0.4.0, as far as a node of this release gets to see it:
-its answers to surveys (src/cluster/adopt/survey.h) and greetings, and its own greeting."""
+its answer to a greeting, and its own greeting."""
 import contextlib
-import hmac
 import socket
 import struct
 import threading
 
-from cluster import SECRET
 from relay import message
 
-HELLO, CHALLENGE, REFUSAL, STANDINGS = 1, 2, 5, 31  # kinds of message
-SURVEY_VERSION = 8
-MEMBER = 8  # the last phase of an adoption
+HELLO, REFUSAL = 1, 5  # kinds of message
 VERSIONS = {'0.1.0': 8, '0.2.0': 9, '0.3.0': 10, '0.4.0': 11}
 REASONS = {'0.1.0': b"it runs a version too far from this one's. Upgrade by one release at a time",
            '0.2.0': b'it runs a version with another replication protocol',  # a page of its manual follows
@@ -61,16 +57,5 @@ class OldMember:
             except OSError:
                 return
             with peer, peer.makefile('rb') as stream, contextlib.suppress(OSError, struct.error):
-                peer.sendall(self._answer(read_message(stream)[1]))
-
-    def _answer(self, hello):
-        version, origin, nonce = struct.unpack_from('<H2xQ16s', hello)
-        if version != SURVEY_VERSION:
-            return message(REFUSAL, self.reason)
-        own = greeting(self.release, self.node)
-        own_origin, own_nonce = struct.unpack_from('<4xQ16s', own)
-        if self.release == '0.1.0':
-            signed = nonce + own_nonce + struct.pack('<QQB', origin, own_origin, 0)
-            return message(CHALLENGE, own + hmac.digest(SECRET.encode(), signed, 'sha256'))
-        standings = nonce + struct.pack('<BQqIBBB', 1, own_origin, 0, 0, MEMBER, 0, 1)
-        return message(STANDINGS, standings + hmac.digest(SECRET.encode(), standings, 'sha256'))
+                read_message(stream)
+                peer.sendall(message(REFUSAL, self.reason))

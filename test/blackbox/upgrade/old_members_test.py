@@ -63,7 +63,8 @@ def assert_waits(s):
 
 def assert_refuses(s, old):
     wait_for_trouble(s, '127.0.0.1:%d: %s' % (old.cluster_port, NOT_LINKED))
-    wait_for_trouble(s, NOT_SERVING)
+    if s.info('cluster')['cluster_membership'] == 'member':
+        wait_for_trouble(s, NOT_SERVING)
     assert_waits(s)
 
 
@@ -85,11 +86,6 @@ def upgrade_one_and_then_the_other(t, release):
 
 
 @suite.test
-def a_node_waits_beside_0_1_0_until_all_are_upgraded(t):
-    upgrade_one_and_then_the_other(t, '0.1.0')
-
-
-@suite.test
 def a_node_waits_beside_0_2_0_until_all_are_upgraded(t):
     upgrade_one_and_then_the_other(t, '0.2.0')
 
@@ -107,16 +103,13 @@ def a_node_waits_beside_0_4_0_until_all_are_upgraded(t):
 @suite.test
 def data_of_0_1_0_stays_unchanged_beside_an_old_member(t):
     for release in VERSIONS:
-        new, old = members(t, 2, '--cluster-upgrade-source', 'yes', '--save', '3600 1')
+        new, old = members(t, 2, '--save', '3600 1')
         stored.unpack('0.1.0/member-1', new.dir)
         before = files(new)
         with OldMember(release, 2, old.cluster_port):
             assert_refuses(new.start(), old)
             end(new)
         after = files(new)
-        if release != '0.1.0':  # it has begun to join that cluster, and 0.1.0 does not read these files
-            after.pop('members', None)
-            after.pop('partitions', None)
         true(after == before, 'changed: %s' % sorted(n for n in {*before, *after} if before.get(n) != after.get(n)))
 
 
@@ -130,36 +123,14 @@ def an_empty_node_does_not_serve_beside_an_old_member(t):
 
 
 @suite.test
-def a_member_of_0_1_0_that_has_stopped_is_awaited_until_a_restart(t):
-    new, old = members(t, 2, '--cluster-upgrade-source', 'yes')
-    stored.unpack('0.1.0/member-1', new.dir)
-    with OldMember('0.1.0', 2, old.cluster_port):
-        wait_for_trouble(new.start(), NOT_LINKED)
-    wait_for_trouble(new, 'Node 2 at 127.0.0.1:%d ran 0.1.0 until it stopped' % old.cluster_port)
-    assert_waits(new)
-    end(new)
-    new.awaits_data = True
-    stored.assert_holds(new.start(), '0.1.0/member-1')
-
-
-@suite.test
-def a_member_of_0_1_0_that_is_no_seed_is_noticed_when_it_dials(t):
-    new = members(t, 2)[0]
-    stored.unpack('0.1.0/member-1', new.dir)
-    new.start()
-    greet('0.1.0', 3, new.cluster_port)
-    wait_for_trouble(new, 'Node 3: ' + NOT_LINKED)
-
-
-@suite.test
 def an_old_member_is_told_what_to_do(t):
     serving, = members(t, 1)
-    surveying = members(t, 2)[0]
-    stored.unpack('0.1.0/member-1', surveying.dir)
-    surveying.start()
+    waiting = members(t, 2)[0]
+    stored.unpack('0.1.0/member-1', waiting.dir)
+    waiting.start()
     serving.start()
     wait_until(lambda: serves(serving), PATIENCE_S, 'it serves')
-    for s in serving, surveying:
+    for s in serving, waiting:
         for release in VERSIONS:
             kind, reason = greet(release, 2, s.cluster_port)
             equal(kind, REFUSAL)
@@ -167,8 +138,9 @@ def an_old_member_is_told_what_to_do(t):
 
 
 @suite.test
-def a_refusal_by_a_later_release_is_shown_but_does_not_keep_a_node_from_serving(t):
+def a_refusal_by_a_later_release_is_shown_but_does_not_keep_a_member_from_serving(t):
     node, later = members(t, 2)
+    stored.unpack('0.2.0/member-1', node.dir)
     with OldMember('0.2.0', 2, later.cluster_port, b'it runs weft 9.0.0, which has another replication protocol'):
         wait_for_trouble(node.start(), 'It has another replication protocol')
         wait_until(lambda: serves(node), PATIENCE_S, 'it serves')

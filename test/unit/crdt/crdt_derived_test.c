@@ -48,11 +48,9 @@ static bool attempt(struct node *node, struct slice some, struct derived_job *jo
     return works;
 }
 
-static struct derived_job write_all(struct node *node, bool replaces)
+static void write_all(struct node *node)
 {
-    struct derived_job job = {.replaces = replaces};
-    assert_true(attempt(node, buffer_contents(&keys), &job));
-    return job;
+    assert_true(attempt(node, buffer_contents(&keys), &(struct derived_job){0}));
 }
 
 static void expect_source_and_end(void)
@@ -70,7 +68,7 @@ static void expect_source_and_end(void)
 static void test_two_attempts_make_the_same_entries(void **state)
 {
     begin();
-    assert_int_equal(write_all(A, false).written, ARRAY_LEN(names));
+    write_all(A);
     for (struct slice rest = buffer_contents(&keys); rest.len;) {
         const struct slice slot = derived_take(rest, 0);
         assert_true(attempt(B, slot, &(struct derived_job){0}));
@@ -85,10 +83,22 @@ static void test_an_attempt_goes_on_where_another_has_stopped(void **state)
     begin();
     assert_true(attempt(A, derived_take(buffer_contents(&keys), 0), &(struct derived_job){0}));
     repair(B, A);
-    const struct derived_job job = write_all(B, true);
-    assert_int_equal(job.repeated, 1);
-    assert_int_equal(job.written, ARRAY_LEN(names) - 1);
+    write_all(B);
     expect_source_and_end();
+}
+
+static void test_a_source_without_keys_is_seen_once_it_has_ended(void **state)
+{
+    const uint64_t origin = derived_origin("source", 6);
+    begin();
+    assert_true(attempt(A, SLICE(""), &(struct derived_job){0}));
+    assert_false(derived_is_seen(A->crdt, origin));
+    assert_true(attempt(A, SLICE(""), &(struct derived_job){.is_last = true}));
+    assert_true(derived_is_seen(A->crdt, origin));
+    write_all(A);
+    assert_string_equal(shown(A, names[0], SHOW_GROUPS), shown(B, names[0], SHOW_GROUPS));
+    buffer_free(&keys);
+    world_end();
 }
 
 static void test_a_late_attempt_revives_nothing(void **state)
@@ -96,13 +106,13 @@ static void test_a_late_attempt_revives_nothing(void **state)
     static const char *const commands[] = {"DEL text", "INCR count", "HDEL h a",    "DEL s",
                                            "ZREM z a", "LPOP l",     "XACK x g 1-1"};
     begin();
-    write_all(A, true);
+    write_all(A);
     for (size_t i = 0; i < ARRAY_LEN(commands); i++) {
         run(A, "%s", commands[i]);
         run(SOURCE, "%s", commands[i]);
     }
-    write_all(B, true);
-    assert_int_equal(write_all(A, true).written, 0);
+    write_all(B);
+    write_all(A);
     expect_source_and_end();
 }
 
@@ -115,7 +125,7 @@ static void test_the_past_of_a_name_does_not_show(void **state)
     begin();
     for (size_t i = 0; i < ARRAY_LEN(commands); i++) run(A, "%s", commands[i]);
     deliver_all();
-    write_all(A, true);
+    write_all(A);
     expect_source_and_end();
 }
 
@@ -131,7 +141,7 @@ static void test_a_past_that_only_a_peer_remembers_does_not_show(void **state)
         report_all();
         compact(A, 0);
     }
-    write_all(A, true);
+    write_all(A);
     expect_source_and_end();
 }
 
@@ -149,7 +159,7 @@ static void test_an_attempt_without_memory_can_be_repeated(void **state)
         const bool works = attempt(A, buffer_contents(&keys), &(struct derived_job){0});
         has_starved = starve.after == 0;
         failures += !works;
-        if (!works) assert_int_equal(write_all(A, false).written, ARRAY_LEN(names));
+        if (!works) write_all(A);
         char complaint[400];
         expect(crdt_verify(A->crdt, complaint, sizeof complaint), "%s", complaint);
         expect_source_and_end();
@@ -161,6 +171,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {world_test(test_two_attempts_make_the_same_entries),
                                        world_test(test_an_attempt_goes_on_where_another_has_stopped),
+                                       world_test(test_a_source_without_keys_is_seen_once_it_has_ended),
                                        world_test(test_a_late_attempt_revives_nothing),
                                        world_test(test_the_past_of_a_name_does_not_show),
                                        world_test(test_a_past_that_only_a_peer_remembers_does_not_show),

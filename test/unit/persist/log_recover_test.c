@@ -646,26 +646,15 @@ static void gathering_end(struct gathering *g)
     folder_free(&g->folder);
 }
 
-static void tell_heard(void *context, const struct partition *partition, struct record *record,
-                       struct reply *room)
-{
-    (void)context;
-    (void)partition;
-    (void)record;
-}
-
-/* An image that lacks something is none: the log has to know. A partition with a key, one without, and one
- * that has something of other nodes to tell. */
+/* An image that lacks something is none: the log has to know. A partition with a key, and one without. */
 static void test_no_memory_for_an_image(void **state)
 {
-    static const struct store_peers peers = {.tell_heard = tell_heard};
-    static const unsigned partitions[] = {3, 4, 4};
+    static const unsigned partitions[] = {3, 4};
     uint32_t round = 0;
     struct gathering g;
     gathering_begin(&g);
-    for (int i = 0; i < 3; i++) {
+    for (int i = 0; i < 2; i++) {
         uint64_t failed = 1;
-        node->env.peers = i == 2 ? &peers : NULL;
         for (uint64_t n = 1; failed; n++) {
             bool done = false;
             starve.after = n;
@@ -682,7 +671,6 @@ static void test_no_memory_for_an_image(void **state)
             assert_int_equal(atomic_load(&g.log->image_broken), failed > 0);
         }
     }
-    node->env.peers = NULL;
     gathering_end(&g);
 }
 

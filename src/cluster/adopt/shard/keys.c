@@ -1,4 +1,4 @@
-/* A stash of whole keys, which are added where the cluster lacks them. See service.h.
+/* The stash, in which a partition's keys wait to be written with dots. See service.h.
  *
  * With maxmemory, a large document or filter waits in a scratch file, so that it is never in memory twice.
  * Its key then has a `struct spilled` for a payload. */
@@ -7,13 +7,14 @@
 #include <errno.h>
 
 #include "base/crc.h"
-#include "cluster/shard/peers.h"
 #include "io/heap.h"
 #include "persist/shard/persist.h"
+#include "shard/shard.h"
 #include "store/rdb/rdb_entry.h"
 #include "store/type/type.h"
 
 #define SCAN_BYTES   (16U << 10)
+#define WRITE_BYTES  (16U << 10) /* of keys in one operation */
 #define LARGE_BYTES  (1U << 20)
 #define PIECE_BYTES  (256U << 10)
 #define FREE_WORK    4096
@@ -23,11 +24,6 @@ struct __attribute__((packed)) spilled {
     uint8_t mark;
     uint64_t offset, len;
 };
-
-static struct spill *spill_of(const struct shard *shard)
-{
-    return &shard_node(shard)->cluster->adoption->work->large_values;
-}
 
 /* ---- setting keys aside ---- */
 
@@ -42,7 +38,7 @@ struct dumping {
 static void flush(struct dumping *dumping)
 {
     struct rdb_writer *writer = &dumping->writer;
-    struct spill *spill = spill_of(dumping->shard);
+    struct spill *spill = &dumping->stash->large_values;
     char directory[LOG_PATH_MAX];
     dumping->checksum = crc64(dumping->checksum, writer->begin, rdb_writer_len(writer));
     writer->failed = writer->failed || !spill_append(spill, writer->begin, rdb_writer_len(writer));
@@ -58,8 +54,8 @@ static void drain(struct rdb_writer *writer)
 
 static void spill_key(struct dumping dumping, const struct entry *entry)
 {
-    struct buffer *keys = &dumping.stash->commands;
-    struct spilled spilled = {.mark = SPILLED_MARK, .offset = spill_of(dumping.shard)->bytes};
+    struct buffer *keys = &dumping.stash->keys;
+    struct spilled spilled = {.mark = SPILLED_MARK, .offset = dumping.stash->large_values.bytes};
     uint16_t version = 0;
     rdb_writer_init(&dumping.writer, false);
     dumping.writer.drain = drain;
@@ -71,13 +67,12 @@ static void spill_key(struct dumping dumping, const struct entry *entry)
     flush(&dumping);
     keys->failed |= dumping.writer.failed;
     rdb_writer_free(&dumping.writer);
-    spilled.len = spill_of(dumping.shard)->bytes - spilled.offset;
+    spilled.len = dumping.stash->large_values.bytes - spilled.offset;
     dumped_key_write_head((struct dumped_key){.db = entry->key.db,
                                               .name = entry->key.name,
                                               .expiry_ms = item_deadline(entry->item)},
                           keys);
     write_string(keys, (struct slice){(const char *)&spilled, sizeof spilled});
-    dumping.stash->has_spilled = true;
 }
 
 static bool is_large(const struct entry *entry)
@@ -90,29 +85,30 @@ static bool is_large(const struct entry *entry)
 static void add_key(void *context, struct entry *entry)
 {
     const struct dumping *dumping = context;
-    if (dumping->stash->commands.failed) return;
+    if (dumping->stash->keys.failed) return;
     if (shard_config(dumping->shard)->maxmemory_bytes && is_large(entry))
         spill_key(*dumping, entry);
     else
-        dumped_key_write(entry, DUMPED_COMPRESSED, &dumping->stash->commands);
+        dumped_key_write(entry, DUMPED_COMPRESSED, &dumping->stash->keys);
 }
 
 bool stash_some_keys(struct shard *shard, struct partition *partition, struct stash *stash)
 {
-    struct buffer *keys = &stash->commands;
+    struct buffer *keys = &stash->keys;
     struct dumping dumping = {.shard = shard, .stash = stash};
-    const uint64_t until = buffer_len(keys) + spill_of(shard)->bytes + SCAN_BYTES;
+    const uint64_t until = buffer_len(keys) + stash->large_values.bytes + SCAN_BYTES;
     if (stash->db == partition->databases) return false;
     do stash->cursor = partition_scan(partition, (uint8_t)stash->db, stash->cursor, add_key, &dumping);
-    while (stash->cursor && buffer_len(keys) + spill_of(shard)->bytes < until);
+    while (stash->cursor && buffer_len(keys) + stash->large_values.bytes < until);
     stash->db += stash->cursor == 0;
     if (stash->db < partition->databases) return true;
     derived_sort(keys);
     return false;
 }
 
-bool stash_free_some(struct partition *partition)
+bool stash_free_some(struct partition *partition, const struct stash *stash)
 {
+    if (!stash->large_values.bytes || stash->done) return false;
     if (partition_has_pending(partition) && partition_free_some(partition, FREE_WORK)) return true;
     slab_trim(&partition->slab);
     return slab_is_returning_pages(&partition->slab);
@@ -156,21 +152,27 @@ static int read_back(struct spill *spill, struct slice keys, struct buffer *out)
     return out->failed ? -ENOMEM : 0;
 }
 
-int stash_write_keys(struct shard *shard, struct crdt *crdt, struct stash *stash, size_t bytes,
-                     struct derived_job *job)
+int stash_write_keys(struct crdt *crdt, struct stash *stash, uint64_t origin)
 {
-    const struct slice keys = derived_take(
-        (struct slice){stash->commands.begin + stash->done, buffer_len(&stash->commands) - stash->done},
-        stash->has_spilled ? 0 : bytes);
-    struct buffer whole = {0};
-    int error = stash->has_spilled ? read_back(spill_of(shard), keys, &whole) : 0;
-    job->consumes = true;
-    job->is_unlogged = !persist_follows(shard);
-    if (!error && !derived_write(crdt, job, stash->has_spilled ? buffer_contents(&whole) : keys))
+    const bool has_spilled = stash->large_values.bytes != 0;
+    const size_t left = buffer_len(&stash->keys) - stash->done;
+    const struct slice keys = left ? derived_take((struct slice){stash->keys.begin + stash->done, left},
+                                                  has_spilled ? 0 : WRITE_BYTES)
+                                   : SLICE("");
+    const struct derived_job job = {
+        .origin = origin, .consumes = true, .is_unlogged = true, .is_last = !left};
+    struct buffer whole = {};
+    int error = has_spilled ? read_back(&stash->large_values, keys, &whole) : 0;
+    if (!error && !derived_write(crdt, &job, buffer_len(&whole) ? buffer_contents(&whole) : keys))
         error = -ENOMEM;
     buffer_free(&whole);
-    if (error) return error;
-    peers_add_barrier(peers_state(shard), crdt_partition(crdt)->id);
     stash->done += keys.len;
-    return 0;
+    return error;
+}
+
+void stash_free(struct stash *stash)
+{
+    buffer_free(&stash->keys);
+    spill_free(&stash->large_values);
+    *stash = (struct stash){};
 }

@@ -261,7 +261,7 @@ static bool write_leaving(struct home_shard *own, struct move_task *task)
 {
     const unsigned p = task->leaving.partition;
     const struct cluster_partition *part = &move_cluster(own)->partitions[p];
-    struct derived_job job = {.origin = task->origin, .replaces = true};
+    struct derived_job job = {.origin = task->origin};
     if (MUTANT(move_writes_own_dots)) job.origin = 0;
     if (!lock_for_writing(own, p)) return false;
     const bool is_free = !part->receiver;

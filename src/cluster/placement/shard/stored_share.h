@@ -6,9 +6,10 @@
 #ifndef WEFT_CLUSTER_PLACEMENT_SHARD_STORED_SHARE_H
 #define WEFT_CLUSTER_PLACEMENT_SHARD_STORED_SHARE_H
 
-#include "io/io.h"
+#include "persist/wal/recover.h"
 
-/* `dir`: the directive's value. `node`: the member's ID, or 0 if that is unknown. */
-bool stored_share_exists(struct io *io, const char *dir, unsigned node);
+/* Sets `is_share` and `share` of `found`. `dir`: the directive's value. `node`: the member's ID, or 0 if that is
+ * unknown. The result is void if the files turn out to have no dots. */
+void stored_share_find(struct io *io, const char *dir, unsigned node, struct log_found *found);
 
 #endif
