@@ -293,6 +293,7 @@ def an_empty_member_without_the_archive_joins_a_restored_cluster_for_good(t):
     call(restored, 'RPUSH', 'list', 'second')
     joined.start()
     wait_until(lambda: items(joined) == [b'first', b'second'], 60, 'it links again')
+    equal(items(restored.restart()), [b'first', b'second'], 'restore-at acts once')
     true(b'not linked' not in joined.log() + restored.log(), 'nobody was refused')
 
 
