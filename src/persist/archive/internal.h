@@ -347,8 +347,6 @@ bool lead_read(struct archive *a, uint64_t number); /* a->stored becomes that ma
 /* Has the last writer run in this node's directory, which therefore has all that it archived (A3)? */
 bool lead_has_writers_directory(const struct archive *a);
 bool lead_start_empty(struct archive *a, enum archive_start start, enum config_log level, const char *why);
-/* Has nobody written since the last look, for so long that any writer would have? */
-bool lead_is_deserted(struct archive *a, bool *deserted);
 
 /* A member that imports must not let empty members restore the archive (lead.c). */
 static inline bool import_needs_admission(const struct archive *a)

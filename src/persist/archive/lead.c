@@ -273,7 +273,7 @@ bool lead_claim(struct archive *a, bool restores)
     if (a->has_data && !lead_store_ticket(a)) return false;
     manifest_copy(&a->next, &a->stored);
     if (!restores) head->ticket = a->ticket;
-    if (!restores && !MUTANT(claim_inherits_log)) head->reached = 0;
+    if (!restores) head->reached = 0;
     head->term = a->stored.number + 1;
     head->life = a->self.life;
     head->flags = 0;
@@ -300,9 +300,9 @@ static bool is_released(const struct manifest *m)
     return !m->number || (m->head.flags & MANIFEST_RELEASED && !m->head.lineage && !m->generation.id);
 }
 
-/* One new manifest may be the delayed request of a writer that has died, but not two. A member also accepts a
- * recent one, since a node that restores shares writes seldom. */
-bool lead_is_deserted(struct archive *a, bool *deserted)
+/* Watches for a writer after a look. One new manifest may be the delayed request of one that has died, but
+ * not two. A member also accepts a recent one, since a node that restores shares writes seldom. */
+static bool lead_is_deserted(struct archive *a, bool *deserted)
 {
     const uint64_t first = a->stored.number;
     const int64_t began_ms = archive_time_ms(a), lease_us = lead_lease_us(a);
