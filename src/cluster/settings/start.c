@@ -247,6 +247,10 @@ static bool is_harmless(const struct session *session, const struct command *com
 
 bool settings_delays(const struct shard *shard, const struct session *session, const struct command *command)
 {
+    /* The members that it waits for may never return. */
+    if (command->handler == cmd_cluster_forget &&
+        atomic_load(&shard_node(shard)->cluster->wholeness.is_stranded))
+        return false;
     /* A proxy's client has logged in on another node. */
     return !(session->flags & SESSION_PROXY) && !is_harmless(session, command);
 }

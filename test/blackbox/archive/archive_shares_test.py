@@ -426,7 +426,7 @@ def damage_and_old_disks_are_named(t):
         cluster.settle(copies=1)
         fill(cluster)
         settle(cluster, 1)
-        old = t.start(args=bucket.args, start=False)
+        old = t.start(args=[*bucket.args, '--cluster-node-id', 0], start=False)
         cluster.nodes[2].copy_data(old.dir)
         fill(cluster)
         data = settle(cluster, 1)
