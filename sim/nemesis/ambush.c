@@ -26,6 +26,7 @@
 #define HOLD_US   50000 /* so long the other shards stand still */
 #define STAND_US  5000  /* ... a keeper: less than the life of a key that is to die soon */
 #define AGAIN_US  500000 /* a log that has failed begins anew after a second */
+#define SYNC_US   800000 /* a sync of everysec begins within half of that */
 #define LARGE     70000 /* bytes: what is freed of a client that goes counts from 64 KiB on (clients.c) */
 
 void ambush_lay(struct run *run, enum ambush ambush)
@@ -197,10 +198,23 @@ static bool may_die(const struct run *run)
     return run->plan.log && run->plan.process_rate[FAULT_CRASH];
 }
 
+/* Syncs are too short for many writes to meet one, so the disk stalls. If no answer brings the kill, the node dies when
+ * the slow sync has just ended. */
+void ambush_next_write(struct process *process)
+{
+    struct run *run = process->run;
+    process->dies_after_write = true;
+    if (process->dies_at_us || prng_below(&run->points, 3) == 0) return;
+    const int64_t until_us = run_now_us(run) + SYNC_US;
+    io_sim_disk_stall(process->world, until_us);
+    process->dies_at_us = until_us + 1 + (int64_t)prng_below(&run->points, HOLD_US);
+    if (until_us > run->hindered_until_us) run->hindered_until_us = until_us;
+}
+
 void ambush_answered_write(struct process *process)
 {
     if (!process->dies_after_write || !process->up) return;
-    process->dies_now |= process->node->log->segment.then || prng_below(&process->run->points, 32) == 0;
+    process->dies_now |= prng_below(&process->run->points, process->node->log->segment.then ? 16 : 64) == 0;
 }
 
 void ambush_logs(struct run *run)

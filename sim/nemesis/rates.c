@@ -244,7 +244,7 @@ static void fire(struct run *run, enum process_fault fault)
         if (run->plan.process_rate[FAULT_PREEMPT] && prng_below(&run->faults, 2))
             ambush_lay(run, AMBUSH_CRASH);
         else if (run->plan.log > PLAN_SAVES && !process->dies_after_write && !prng_below(&run->faults, 3))
-            process->dies_after_write = true;
+            ambush_next_write(process);
         else
             process_kill(process);
         break;

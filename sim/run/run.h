@@ -161,6 +161,7 @@ struct process {
 
 struct client *process_operator(const struct process *process);
 void process_announce(struct process *process, enum process_event event); /* to the checkers */
+void ambush_next_write(struct process *process);
 void ambush_answered_write(struct process *process); /* it may be killed at once */
 /* What its answer tells may not be told yet. */
 bool process_told_early(const struct process *process, const struct op *op);
