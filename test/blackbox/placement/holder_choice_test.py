@@ -1,5 +1,6 @@
 #!/usr/bin/python3
 """Commands go to the holder that is in the best condition (src/cluster/condition.h)."""
+import contextlib
 import os
 import resource
 import sys
@@ -10,7 +11,7 @@ from cluster import QUICK, Cluster, number  # noqa: E402
 from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 from placement import key_on, placed  # noqa: E402
 from queries import OK, fails  # noqa: E402
-from resp import plain  # noqa: E402
+from resp import ConnectionClosed, plain  # noqa: E402
 from slots import primaries, slotted, wait_agreed  # noqa: E402
 import web  # noqa: E402
 
@@ -32,11 +33,10 @@ def limit_files(cluster, node, size):
 
 
 def fill_disk(cluster, node):
-    # Until the first snapshot is complete, replies wait for the disk, and its failure disconnects their clients.
     wait_until(lambda: cluster.nodes[node].info('persistence')['aof_rewrites'] != '0', 30, 'its first snapshot')
     limit_files(cluster, node, 1)
-    with cluster.nodes[node].conn() as c:
-        c.pipeline([('SET', key, 0) for key in KEYS])
+    with cluster.nodes[node].conn() as c, contextlib.suppress(ConnectionClosed, ConnectionError):
+        c.pipeline([('SET', key, 0) for key in KEYS])   # a write that fails is not answered
     wait_for(lambda: conditions(cluster, node), {'cannot-write'})
 
 

@@ -228,6 +228,9 @@ def full_disk(t):
     s, c = start(t, '--appendonly', 'yes')
     c('SET', 'data', random.Random(1).randbytes(200000))
     resource.prlimit(s.pid, resource.RLIMIT_FSIZE, (100000, -1))
+    with s.conn() as unanswered:
+        unanswered.send([('SET', 'k', 1)])
+        equal(unanswered.sock.recv(100), b'')
     found = first(s, 'disk-full', lambda: c.call('SET', 'k', 1), severity='critical')
     true('writes are refused' in found['summary'], found)
     resource.prlimit(s.pid, resource.RLIMIT_FSIZE, (-1, -1))
