@@ -198,8 +198,8 @@ static bool may_die(const struct run *run)
     return run->plan.log && run->plan.process_rate[FAULT_CRASH];
 }
 
-/* Syncs are too short for many writes to meet one, so the disk stalls. If no answer brings the kill, the node dies when
- * the slow sync has just ended. */
+/* Syncs are too short for many writes to meet one, so the disk stalls. The node then dies during the slow sync, or when
+ * that has just ended. */
 void ambush_next_write(struct process *process)
 {
     struct run *run = process->run;
@@ -207,6 +207,7 @@ void ambush_next_write(struct process *process)
     if (process->dies_at_us || prng_below(&run->points, 3) == 0) return;
     const int64_t until_us = run_now_us(run) + SYNC_US;
     io_sim_disk_stall(process->world, until_us);
+    process->dies_after_write = prng_below(&run->points, 2);
     process->dies_at_us = until_us + 1 + (int64_t)prng_below(&run->points, HOLD_US);
     if (until_us > run->hindered_until_us) run->hindered_until_us = until_us;
 }

@@ -216,6 +216,22 @@ static void look_at_log(struct process *process)
     process->log_begins = 0;
 }
 
+/* Only a power loss just after a sync would show otherwise that it has counted the writes beside it. */
+static void check_synced_bytes(struct process *process)
+{
+    const struct log *log = process->node->log;
+    if (!process->kept || process->run->plan.log != PLAN_LOG_EVERYSEC || log->state != LOG_ON ||
+        log->synced_us != log->now_us || process->run->rotten)
+        return;
+    char path[LOG_PATH_MAX];
+    size_t len = 0;
+    log_name_write(&log->place.segment, log->folder, path);
+    free(io_sim_disk_peek(process->world, path, true, &len));
+    if (len && len < log->place.bytes)
+        run_fail(process->run, ORACLE_DURABILITY, NULL, "node %d counts %" PRIu64 " bytes of %s as synced, not %zu",
+                 process->index, log->place.bytes, path, len);
+}
+
 static void host_logged(void *context, uint16_t partition, uint64_t epoch)
 {
     struct process *process = context;
@@ -391,6 +407,7 @@ static void on_process(struct process *process, enum process_event event)
 static void on_step(struct process *process, int actor)
 {
     if (actor == RUN_LOG) look_at_log(process);
+    if (actor == RUN_LOG) check_synced_bytes(process);
     if (actor == RUN_TELEMETRY) figures_look_at(process);
     if (actor == RUN_ARCHIVE) depot_look_at(process);
     if (actor != RUN_CLUSTER || process->twin_of) return;
