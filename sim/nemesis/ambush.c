@@ -10,7 +10,8 @@
  * is large and waits; it is made large if it is not. So is one that is not served on until it reads. When a keeper
  * has looked for deadlines, and stands still before it says what it found, keys come that die sooner. A node with a log
  * dies while an EXEC that has changed something waits for other shards; and when a sync has failed, and once more when
- * it has come back with what was never synced. And it is killed when a write has just been answered, best during a sync. */
+ * it has come back with what was never synced. And it is killed when a write has just been answered,
+ * best during a sync. */
 #include "sim/run/run.h"
 
 #include <stdio.h>

@@ -135,7 +135,8 @@ static bool is_durable(const struct run *run, const struct link *link)
 {
     const uint32_t *rate = run->plan.world_rate;
     const bool had_power = link->life > link->process->unpowered_life;
-    return (run->plan.log == PLAN_LOG_ALWAYS || (run->plan.log > PLAN_SAVES && had_power)) && !rate[IO_SIM_DISK_WRITE_ERROR] &&
+    return (run->plan.log == PLAN_LOG_ALWAYS || (run->plan.log > PLAN_SAVES && had_power)) &&
+           !rate[IO_SIM_DISK_WRITE_ERROR] &&
            !rate[IO_SIM_DISK_SYNC_ERROR] && !rate[IO_SIM_DISK_NO_SPACE] && !rate[IO_SIM_DISK_NAME_ERROR];
 }
 

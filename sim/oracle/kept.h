@@ -7,7 +7,8 @@
  *
  * What is promised: an epoch that was durable is found again. With appendfsync always no answer tells of a change
  * before its epoch is durable; with everysec nothing is answered while changes that are older than a second are not.
- * With any appendfsync a write is answered only when its epoch is in the file, and a restart after a kill finds that. */
+ * With any appendfsync a write is answered only when its epoch is in the file, and a restart after a kill
+ * finds that. */
 #ifndef WEFT_SIM_ORACLE_KEPT_H
 #define WEFT_SIM_ORACLE_KEPT_H
 

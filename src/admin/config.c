@@ -329,7 +329,8 @@ void cmd_config_set(struct command_context *ctx)
         return;
     }
     if (parts[0].numbers[PART_SNAPSHOT])
-        holds_add(&ctx->session->holds, HOLD_NEEDED_SNAPSHOT)->index = (uint32_t)parts[0].numbers[PART_SNAPSHOT];
+        holds_add(&ctx->session->holds, HOLD_NEEDED_SNAPSHOT)->index =
+            (uint32_t)parts[0].numbers[PART_SNAPSHOT];
     users_refresh(shard);         /* requirepass */
     client_eviction_go_on(shard); /* all have weighed theirs by now */
     if (parts[0].numbers[PART_TLS_FAILED])

@@ -9,8 +9,8 @@
  * A cluster member writes its replicated state instead of these records (crdt/journal/journal.h).
  *
  * Replies: while log->gates is on, what shows a partition's data waits until that partition's last epoch is
- * durable: reads as well, or a client could tell of something that a crash takes back. Otherwise the replies to
- * writes wait until the WAL has been written (log_flush()).
+ * durable: reads as well, or a client could tell of something that a crash takes back. Otherwise the replies
+ * to writes wait until the WAL has been written (log_flush()).
  *
  * Images: each shard writes out the partitions that it keeps house for, some at a time between its clients'
  * turns; what changes there meanwhile, whoever holds it, is told to the image. */

@@ -18,8 +18,8 @@
  *     has its image.
  *  L5 `flushed` rises as `durable` does, but needs no sync: that epoch survives the death of the process.
  *
- * Threading: shards use their lane, the atomics and what is declared for them below. The rest is under `lock`,
- * which the actor holds unless it sleeps, and which a shard only tries, in log_flush().
+ * Threading: shards use their lane, the atomics and what is declared for them below. The rest is under
+ * `lock`, which the actor holds unless it sleeps, and which a shard only tries, in log_flush().
  * Tests: test/unit/persist/log_test.c, test/blackbox/persistence/persistence_test.py. */
 #ifndef WEFT_PERSIST_WAL_LOG_H
 #define WEFT_PERSIST_WAL_LOG_H

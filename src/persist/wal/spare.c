@@ -2,7 +2,8 @@
  *
  * *Spares* are old segments that a snapshot has made superfluous, and that are written again. Until then a
  * spare has the name of a segment that is not finished. None are kept while the disk is full, or without
- * `appendfsync always`: a shard's write into a page that is not cached would wait for a read. A segment that is no spare gets zeros ahead of its end, while replies wait for small syncs.
+ * `appendfsync always`: a shard's write into a page that is not cached would wait for a read. A segment
+ * that is no spare gets zeros ahead of its end, while replies wait for small syncs.
  *
  * Neither is a danger: recover.c knows a segment's own blocks. */
 #include "persist/wal/internal.h"
