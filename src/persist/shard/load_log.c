@@ -110,7 +110,7 @@ static bool check_share(const struct reader *r, char reason[LOG_REASON_MAX])
     const struct config *config = shard_config(r->shard);
     struct log_found *found = shard_node(r->shard)->found;
     if (!r->replay.libraries) return true;
-    found->is_share &= r->replay.journal != nullptr;
+    found->is_share &= atomic_load(&shard_node(r->shard)->loading.has_dots);
     snprintf(reason, LOG_REASON_MAX,
              "it is only one member's share of a cluster's keys. Start the node as that member, or to serve "
              "just these keys, once with `--repair yes`");

@@ -61,12 +61,15 @@ static uint64_t sample_path(struct io *io, const char *path, uint64_t sum)
 }
 
 /* `paths` has newlines between them. 0: one cannot be read. */
-static uint64_t sample_paths(struct io *io, char *paths)
+static uint64_t sample_paths(struct io *io, const char *paths)
 {
+    char path[LOG_PATH_MAX / 2];
     uint64_t sum = 0;
-    for (char *path; (path = strsep(&paths, "\n"));) {
+    for (const char *at = paths; *at && (sum || at == paths); at += *at == '\n') {
+        const size_t len = strcspn(at, "\n");
+        snprintf(path, sizeof path, "%.*s", (int)len, at);
         sum = sample_path(io, path, sum);
-        if (!sum) break;
+        at += len;
     }
     return sum;
 }
