@@ -198,6 +198,10 @@ static void before_replies(struct shard *shard)
 static void tick(struct shard *shard)
 {
     struct settings *settings = settings_of(shard);
+    if (is_gate_closed(shard)) { /* settings_refuse() may by now apply to the commands that wait */
+        service_set_gate(shard, &settings_service, false);
+        service_set_gate(shard, &settings_service, true);
+    }
     if (shard_index(shard) != 0) return;
     edits_step(shard, settings, true);
     forgetting_step(shard, settings);

@@ -360,7 +360,7 @@ static const char *refuse(const struct shard *shard, const struct session *sessi
     const struct identity_shared *identity = &peers_state(shard)->cluster->identity;
     const enum founding_stage stage = atomic_load(&identity->stage);
     if (stage != FOUNDING_LOADING && stage != FOUNDING_MEMBER)
-        return "LOADING This node is no member of its cluster yet. See cluster_waits_for in INFO cluster";
+        return "LOADING This node is not a member of a cluster yet. See cluster_waits_for in INFO cluster";
     if (peers_state(shard)->has_served && !peers_state(shard)->serves)
         return "LOADING This node is catching up with its cluster in causal order";
     if (atomic_load(&peers_state(shard)->cluster->wholeness.is_stranded))

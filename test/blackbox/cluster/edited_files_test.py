@@ -18,6 +18,7 @@ from resp import ConnectionClosed  # noqa: E402
 from shared_settings import ALL, SHARED, admitting, edit, split, values, wait_login  # noqa: E402
 
 suite = Suite('edited files')
+STORED = [*SHARED, '--appendonly', 'yes']     # for nodes that restart alone
 probes = itertools.count(1)
 
 
@@ -59,7 +60,7 @@ def wipe(server):
 @suite.test
 def a_file_that_repeats_an_earlier_command_undoes_no_later_one(t):
     """Node 1 has heard of both commands, node 2 was down, and node 3 also starts alone."""
-    with Cluster(t, 4, SHARED, prepare=config_file('timeout 100\n')) as cluster:
+    with Cluster(t, 4, STORED, prepare=config_file('timeout 100\n')) as cluster:
         cluster.call(4, 'CONFIG', 'SET', 'timeout', 150)
         flush(cluster)
         for node in 2, 3:
@@ -101,7 +102,7 @@ def a_file_that_repeats_a_command_behind_a_split_is_taken_back(t):
 
 @suite.test
 def an_edit_overrides_an_earlier_command_that_its_node_has_missed(t):
-    with Cluster(t, 2, SHARED, prepare=config_file('timeout 100\n')) as cluster:
+    with Cluster(t, 2, STORED, prepare=config_file('timeout 100\n')) as cluster:
         flush(cluster)
         cluster.nodes[2].kill()
         cluster.call(1, 'CONFIG', 'SET', 'timeout', 200)
@@ -151,7 +152,7 @@ def an_outdated_limit_evicts_nothing_during_a_start(t):
 
 @suite.test
 def one_node_rolls_back_an_edit_with_which_all_have_started(t):
-    with Cluster(t, 2, SHARED, prepare=config_file('timeout 100\nuser app on >one\n')) as cluster:
+    with Cluster(t, 2, STORED, prepare=config_file('timeout 100\nuser app on >one\n')) as cluster:
         cluster.call(1, 'CONFIG', 'SET', 'timeout', 100)
         flush(cluster)
         for server in cluster.nodes.values():
@@ -334,7 +335,7 @@ def a_late_load_on_a_node_that_is_cut_off_undoes_nothing(t):
 
 @suite.test
 def an_outdated_password_on_a_node_that_starts_alone_locks_nobody_out(t):
-    with Cluster(t, 2, SHARED, prepare=config_file('user app on >old\n')) as cluster:
+    with Cluster(t, 2, STORED, prepare=config_file('user app on >old\n')) as cluster:
         flush(cluster)
         cluster.nodes[2].kill()
         for rule in '>new', '<new':
@@ -351,7 +352,7 @@ def an_outdated_password_on_a_node_that_starts_alone_locks_nobody_out(t):
 
 @suite.test
 def two_edits_on_a_node_that_is_cut_off_both_count(t):
-    with Cluster(t, 2, SHARED, prepare=config_file('user app on >old\n')) as cluster:
+    with Cluster(t, 2, STORED, prepare=config_file('user app on >old\n')) as cluster:
         flush(cluster)
         split(cluster, 2)
         for old, new in ('old', 'new'), ('new', 'new +get'):
@@ -364,7 +365,7 @@ def two_edits_on_a_node_that_is_cut_off_both_count(t):
 
 @suite.test
 def of_two_edits_on_both_sides_of_a_split_the_later_holds(t):
-    with Cluster(t, 2, SHARED, prepare=config_file('user app on >old\nuser both on >old\n')) as cluster:
+    with Cluster(t, 2, STORED, prepare=config_file('user app on >old\nuser both on >old\n')) as cluster:
         flush(cluster)
         split(cluster, 2)
         for node, text in (1, 'user app on >first\nuser both on >first\n'), \
@@ -380,16 +381,13 @@ def of_two_edits_on_both_sides_of_a_split_the_later_holds(t):
 
 @suite.test
 def an_edit_overrides_earlier_commands_that_only_an_unknown_member_has(t):
-    """Nodes 1 and 2 have lost their disks, so node 1 takes node 2 for the only other member."""
-    with Cluster(t, 3, SHARED, prepare=config_file('timeout 100\nuser app on >one +ping\n')) as cluster:
-        cluster.call(3, 'CONFIG', 'SET', 'timeout', 200)
-        cluster.call(3, 'ACL', 'SETUSER', 'app', 'resetpass', '>two')
+    """Node 3 is forgotten, so node 1 takes node 2 for the only other member."""
+    with Cluster(t, 3, STORED, prepare=config_file('timeout 100\nuser app on >one +ping\n')) as cluster:
         flush(cluster)
         split(cluster, 3)
-        for node in 1, 2:
-            wipe(cluster.nodes[node])
-        for node in 1, 2:
-            cluster.nodes[node].start()
+        cluster.call(3, 'CONFIG', 'SET', 'timeout', 200)
+        cluster.call(3, 'ACL', 'SETUSER', 'app', 'resetpass', '>two')
+        cluster.call(1, 'CLUSTER', 'FORGET', 3)
         cluster.call(1, 'ACL', 'SETUSER', 'other', 'on', '>word')      # stores what node 1 has read
         wait_login(cluster, 'other', 'word', (1, 2))
         edit(cluster.nodes[1], '100\nuser app on >one', '300\nuser app on >three')
@@ -532,6 +530,7 @@ def config_rewrite_writes_no_replaced_password(t):
             wait_login(cluster, 'default', 'current')
             cluster.lose(1)
             wipe(server)
+            server.awaits_data = False
             server.start()
             equal(logins(cluster, 'default', 'replaced', 'current', ''), [0, 1, 0], 'the files alone')
         t.stop_all()
@@ -662,6 +661,17 @@ def missing_directives_keep_the_values_of_the_cluster(t):
 
 
 @suite.test
+def a_command_that_waits_for_the_password_is_refused_after_the_start_wait(t):
+    with Cluster(t, 2, [*STORED, '--cluster-start-wait-ms', 1000]) as cluster:
+        server = cluster.nodes[1]
+        cluster.lose(2)
+        server.stop(keeps_dir=True)
+        os.remove(os.path.join(server.dir, 'weft-data', 'settings'))
+        server.awaits_data = False
+        fails(server.start().conn().call('CONFIG', 'GET', 'cluster-secret'), 'LOADING', 'has no password')
+
+
+@suite.test
 def a_new_disk_without_a_password_runs_nothing_until_it_hears_from_a_member(t):
     with Cluster(t, 2, [*SHARED, '--cluster-name', 'shop'], prepare=config_file()) as cluster:
         cluster.call(1, 'CONFIG', 'SET', 'requirepass', 'word')
@@ -687,7 +697,7 @@ def has_reply(c, seconds):
 @suite.test
 def a_starting_node_runs_no_command_of_a_revoked_login(t):
     users = 'user app on >old ~* &* +@all\nuser other on >word ~* &* +@all\n'
-    with Cluster(t, 2, SHARED, prepare=config_file(users)) as cluster:
+    with Cluster(t, 2, STORED, prepare=config_file(users)) as cluster:
         flush(cluster)
         server = cluster.nodes[2]
         server.kill()
