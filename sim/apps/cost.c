@@ -12,7 +12,7 @@
 #include <stdlib.h>
 
 #include "base/mark.h"
-#include "cluster/cluster.h"
+#include "cluster/internal.h"
 #include "shard/node.h"
 #include "sim/apps/reset.h"
 
@@ -42,7 +42,7 @@ static const struct large_kind {
              {"JSON.ARRAPPEND", "$ \"", "\"", "JSON.SET", "$[5000] \"", "\""},
              {"BF.INSERT", "CAPACITY 100000 ITEMS ", "", "BF.EXISTS", "", ""}};
 enum { LARGE_EXPIRING = 6, LARGE_OBJECT, LARGE_ARRAY };
-enum { UNLINK_ON_SOURCE = 2 };
+enum { UNLINK_ON_SOURCE = 2, UNLINK_WHEN_CHOSEN };
 
 /* The last two are a part of the first. */
 enum work { WORK_ALL, WORK_FIRST_ROWS, WORK_MEMBER_SCANS, WORK_KINDS };
@@ -250,7 +250,9 @@ static bool is_compared(const void *context)
     const struct run *run = context;
     const struct cost *cost = cost_of(run);
     const unsigned p = partition_of_key((struct slice){cost->key, strlen(cost->key)});
-    const struct cluster_partition *part = &cost->app.process->node->cluster->partitions[p];
+    const struct cluster *cluster = cost->app.process->node->cluster;
+    const struct cluster_partition *part = &cluster->partitions[p];
+    if (run->plan.settings.unlink == UNLINK_WHEN_CHOSEN) return bitmap_has(&cluster->thread->repair.todo, p);
     return run->plan.settings.unlink == UNLINK_ON_SOURCE ? part->sources : part->receiver;
 }
 

@@ -315,7 +315,8 @@ static void play_imports(struct run *run)
     replace_disk(last, true, "");
     expect_no_service(run, process_bit(last), "an import beside a running cluster");
     nemesis_crash(last, IO_SIM_KILL, false, 0);
-    strcat(repeats_of(run)->options[last->index], " --cluster-join discard");
+    snprintf(repeats_of(run)->options[last->index], sizeof repeats_of(run)->options[0],
+             "--import %s --cluster-join discard", FILE_NAME);
     check(run, "after one node has discarded its import");
 }
 

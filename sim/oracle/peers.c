@@ -423,11 +423,12 @@ void peers_look_at(struct process *process)
 
 /* ---- the end ---- */
 
-bool peers_await_bucket(const struct run *run)
+bool peers_await_network(const struct run *run)
 {
     for (int i = 0; i < run->plan.nodes; i++) {
-        const struct archive *archive = run->processes[i].up ? run->processes[i].node->archive : NULL;
-        if (archive && archive_start(archive) == ARCHIVE_START_WAITS) return true;
+        const struct node *node = run->processes[i].up ? run->processes[i].node : NULL;
+        if (node && node->archive && archive_start(node->archive) == ARCHIVE_START_WAITS) return true;
+        if (node && node->cluster && atomic_load(&node->cluster->identity.stage) < FOUNDING_MEMBER) return true;
     }
     return false;
 }

@@ -34,8 +34,8 @@ bool peers_count_exactly(const struct process *process);
 bool peers_can_be_read(const struct process *process,
                        unsigned partition); /* it serves, and no shard has it */
 
-/* An empty node cannot start before its bucket has answered, and the network's faults may delay that. */
-bool peers_await_bucket(const struct run *run);
+/* A new node cannot start before its bucket or its seeds have answered, which the network's faults may delay. */
+bool peers_await_network(const struct run *run);
 
 /* Conditions to wait for. While one is false, `what` says why. */
 bool peers_serve(struct run *run, char *what, size_t size); /* and each knows all as members */

@@ -539,8 +539,8 @@ static void stop(struct run *run)
              (long long)(STOP_US / SECOND_US));
 }
 
-/* Lets time pass until the oracle finds nothing left to wait for. Faults that keep a node from its bucket all
- * that time end, and it gets as long again. */
+/* Lets time pass until the oracle finds nothing left to wait for. Faults that keep a new node from its bucket
+ * or its seeds all that time end, and it gets as long again. */
 static void await_peers(struct run *run, bool (*are_done)(struct run *run, char *what, size_t size),
                         const char *when)
 {
@@ -551,7 +551,7 @@ static void await_peers(struct run *run, bool (*are_done)(struct run *run, char 
         for (int64_t next = run_now_us(run) + LOOK_US; goes_on(run) && run_now_us(run) < next;)
             schedule_step(run, next);
         done = are_done(run, what, sizeof what);
-        if (done || !may_calm || run_now_us(run) < end || !peers_await_bucket(run)) continue;
+        if (done || !may_calm || run_now_us(run) < end || !peers_await_network(run)) continue;
         io_sim_faults_freeze(run->world);
         may_calm = false;
         end += HEAL_US;
