@@ -17,7 +17,7 @@ import yaml
 TESTS = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 sys.path[:0] = [os.path.join(TESTS, 'support'), os.path.join(os.path.dirname(TESTS), 'tools')]
 import gen_kubernetes  # noqa: E402
-from cluster import member_args  # noqa: E402
+from cluster import found_alone, member_args  # noqa: E402
 from harness import Skip, Suite, equal, true  # noqa: E402
 from manifests import CHART, ROOT, container_of, find, objections, pod_of, port_of, selects  # noqa: E402
 import server as servers  # noqa: E402
@@ -168,7 +168,8 @@ def beside_a_wal_snapshots_are_hourly(t):
 def the_mode_is_the_topology_and_release_0_3_0_gets_the_same_settings(t):
     """That release ignores WEFT_TOPOLOGY, and may be started with the new ConfigMap."""
     def settings(mode, env):
-        s = t.start(member_args(1, seeds=[servers.free_port()]) if mode != 'single' else [], env=env, awaits_data=False)
+        s = t.start(env=env) if mode == 'single' else found_alone(
+            t.start(member_args(1, seeds=[servers.free_port()]), env=env, start=False))
         words = s.conn()('CONFIG', 'GET', 'append*', 'cluster-*-keys', 'cluster-*-factor', 'cluster-*-settings',
                          'cluster-grace-ms')
         s.kill()

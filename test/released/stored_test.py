@@ -443,11 +443,14 @@ def members_keep_and_merge_shared_users_and_settings(t):
             return c.call('AUTH', user, password) == OK
 
     for name in clusters('settings'):
-        with apart(t, name, *history.SETTINGS_ARGS) as cluster:
+        with apart(t, name, *history.SETTINGS_ARGS, '--cluster-seeds', '') as cluster:
             for node, s in cluster.nodes.items():
                 equal(stored.settings(s), stored.expected(f'{name}-{node}'))
             cluster.network.heal()
+            cluster.call(1, 'CLUSTER', 'MEET', '127.0.0.1', cluster.nodes[2].port, cluster.network.port(2))
             cluster.settle()
+            for s in cluster.nodes.values():
+                del s.args[-2:]     # they have their seeds again
             for start in 'first', 'second':
                 if start == 'second':
                     restart_all(cluster)

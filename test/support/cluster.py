@@ -59,6 +59,15 @@ def start_member(t, node, *args, port=None, seeds=(), **how):
     return s
 
 
+def found_alone(s):
+    """Starts a new node, and has it found a cluster without its seeds."""
+    awaited, s.awaits_data = s.awaits_data, False
+    s.start().awaits_data = awaited
+    wait_for(lambda: s.conn().call('CLUSTER', 'CREATE'), ('+', b'OK'))
+    wait_for(lambda: s.info()['cluster_state'], 'serving')
+    return s
+
+
 def config_file(text=''):
     """For Cluster's `prepare`: gives each node its own configuration file with this text."""
     def prepare(node, server):

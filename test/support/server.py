@@ -168,6 +168,8 @@ class Server:
     """One server process. args: further command line words; shards is passed on to weft only. host: where clients reach
     it. spread: weft gives new connections to all shards in turn."""
 
+    founds_at_once = True   # by a directive that 0.5.0 lacks, so it is an obstacle to a downgrade
+
     def __init__(self, binary=WEFT, shards=None, args=(), port=None, config=None, start=True, timeout=60,
                  defaults=True, env=None, host='127.0.0.1', prefix=(), awaits_data=True, spread=False):
         self.binary = os.path.abspath(binary)
@@ -202,7 +204,7 @@ class Server:
             words += ['--shards', str(self.shards)]
         if self.spread:
             words += ['--gather-clients', 'no']
-        if '--cluster-node-id' in self.args and has_founding_wait(self.binary):
+        if self.founds_at_once and '--cluster-node-id' in self.args and has_founding_wait(self.binary):
             words += ['--cluster-founding-wait-ms', '0']
         return words + self.args
 

@@ -11,8 +11,9 @@ sys.path[:0] = [os.path.join(HERE, '..', '..', 'support'), os.path.join(HERE, '.
 from archives import (HASTY, PATIENT, Bucket, field, member, moment, refuses, says, shipped, shipped_by,  # noqa: E402
                       writer_of)
 from cluster import Cluster, at_once  # noqa: E402
-from harness import Suite, equal, true, wait_until  # noqa: E402
+from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 from mock_store import MockStore  # noqa: E402
+from queries import fails  # noqa: E402
 import stored  # noqa: E402
 
 suite = Suite('archive in a cluster')
@@ -240,6 +241,7 @@ def a_cluster_goes_back_in_time_and_newer_data_stays_out(t):
         shipped_by(cluster)
         kept = cluster.nodes[3]
         kept.args += map(str, HASTY)
+        kept.awaits_data = False
         for node in 1, 2, 3:
             cluster.lose(node)
         at_once(lambda node: cluster.add(node, *HASTY, '--restore-at', time, settles=False), (1, 2))
@@ -250,12 +252,16 @@ def a_cluster_goes_back_in_time_and_newer_data_stays_out(t):
             kept.start()
             says(kept, b"and this node's data would undo that")
             says(cluster.nodes[1], b'Node 3 is not linked')
-            equal([items(s) for s in (*cluster.nodes.values(), kept)], [[b'first'], [b'first'], [b'first', b'mistake']])
+            equal([items(s) for s in cluster.nodes.values()], [[b'first'], [b'first']])
+            wait_until(lambda: int(kept.info()['uptime_in_seconds']) > 2, 60, 'its start wait has passed')
+            fails(kept.conn().call('DBSIZE'), 'LOADING')
         stays_out()
         for s in cluster.nodes.values():
             s.stop()
         says(kept, b"this member's data is not from that restore")
         equal(archived_items(bucket), [b'first'])
+        wait_for(lambda: kept.conn().call('DBSIZE'), (':', 1), 'it serves its own data once it is alone')
+        equal(items(kept), [b'first', b'mistake'])
         kept.kill()
         os.truncate(kept.log_path, 0)
         for node in 1, 2:   # the timeline outlives the loss of all disks

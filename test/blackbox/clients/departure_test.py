@@ -7,8 +7,7 @@ import sys
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-import server as servers  # noqa: E402
-from cluster import start_member  # noqa: E402
+from cluster import Cluster  # noqa: E402
 from harness import Suite, equal, true, wait_for  # noqa: E402
 from homes import homed, others, wait_home  # noqa: E402
 from placement import key_on, placed  # noqa: E402
@@ -101,8 +100,13 @@ def a_wait_for_a_lock_outlasts_the_end_of_the_input(t):
 
 @suite.test
 def a_wait_for_the_settings_ends_with_its_client(t):
-    s = start_member(t, 1, '--cluster-shared-settings', 'yes', '--cluster-start-wait-ms', 600000,
-                     seeds=[servers.free_port()], awaits_data=False)
+    with Cluster(t, 2, ['--topology', 'active-active']) as cluster:
+        s = cluster.nodes[1]
+        cluster.lose(2)
+        s.stop(keeps_dir=True)
+        s.args += ['--cluster-start-wait-ms', '600000']
+        s.awaits_data = False
+        s.start()
     with s.conn() as c:
         c.send([('CONFIG', 'SET', 'maxmemory', '1mb')])
     wait_info(s, abandoned_commands=1, connected_clients=1)

@@ -4,7 +4,7 @@ import os
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import Cluster, member_args  # noqa: E402
+from cluster import Cluster, found_alone, member_args  # noqa: E402
 from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 import server as servers  # noqa: E402
 import web  # noqa: E402
@@ -146,7 +146,7 @@ def two_processes_with_one_id(t):
 @suite.test
 def more_troubles_than_info_shows_do_not_flood_the_log(t):
     seeds = [servers.free_port() for _ in range(30)]
-    s = t.start([*member_args(1, seeds=seeds), '--cluster-start-wait-ms', 0])
+    s = found_alone(t.start([*member_args(1, seeds=seeds), '--cluster-start-wait-ms', 0], start=False))
     wait_for(lambda: s.info()['cluster_troubles'], '8')
     wait_until(lambda: s.log().count(b'seed cannot be reached') >= 20, PATIENCE_S, 'the allowance is used')
     uptime_s = int(s.info()['uptime_in_seconds'])
@@ -155,14 +155,19 @@ def more_troubles_than_info_shows_do_not_flood_the_log(t):
 
 
 @suite.test
-def a_node_with_the_wrong_secret_says_that_it_serves_alone(t):
+def a_node_with_the_wrong_secret_says_why_it_waits_or_serves_alone(t):
     with Cluster(t, 1) as cluster:
         s = t.start([*member_args(2, seeds=[cluster.network.address(1)], secret='another'),
-                     '--cluster-start-wait-ms', 0])
+                     '--cluster-start-wait-ms', 0], awaits_data=False)
+        wait_for(lambda: s.info()['cluster_waits_for'], lambda text: 'It has another cluster-secret' in text)
+        s.kill()
+        os.truncate(s.log_path, 0)
+        found_alone(s)
         for line in b'It has another cluster-secret', b'linked with none of its seeds':
             wait_until(lambda line=line: line in s.log(), PATIENCE_S, line)
         wait_until(lambda: int(s.info()['uptime_in_seconds']) > 7, PATIENCE_S, 'the seed is tried many times', 0.2)
-        equal([s.info()['cluster_troubles'], s.log().count(b'another cluster-secret')], ['1', 1])
+        as_member = s.log().partition(b'Founded the cluster')[2]
+        equal([s.info()['cluster_troubles'], as_member.count(b'another cluster-secret')], ['1', 1])
 
 
 if __name__ == '__main__':

@@ -13,7 +13,7 @@ import threading
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import SECRET, Cluster, Writers, at_once  # noqa: E402
+from cluster import SECRET, Cluster, Writers, at_once, found_alone  # noqa: E402
 from harness import Skip, Suite, equal, reference, true, wait_until  # noqa: E402
 from relay import message  # noqa: E402
 from resp import plain  # noqa: E402
@@ -744,9 +744,9 @@ def troubles_are_told_once(t):
             refused = c.call('CONFIG', 'SET', 'cluster-announce-ip', '10.0.0.9')
             true(refused[0] == '-' and b'at runtime on a cluster node' in refused[1], refused)
         seeds = '%s,127.0.0.1:1' % cluster.network.address(1)
-        lost = t.start(args=[
+        lost = found_alone(t.start(start=False, args=[
             '--cluster-node-id', 3, '--cluster-port', servers.free_port(), '--cluster-secret', 'another',
-            '--cluster-seeds', seeds, '--cluster-start-wait-ms', 100, '--bind', '127.0.0.1'])
+            '--cluster-seeds', seeds, '--cluster-start-wait-ms', 100, '--bind', '127.0.0.1']))
         sentences = ('%s: It has another cluster-secret' % cluster.network.address(1),
                      '127.0.0.1:1: This seed cannot be reached')
         wait_until(lambda: all(x.encode() in lost.log() for x in sentences), 20, 'it says what is wrong')
@@ -757,7 +757,7 @@ def troubles_are_told_once(t):
         true(int(lost.info('cluster')['cluster_horizon_age_ms']) < 3600000, 'an age, and not the time of day')
         for sentence in sentences:
             true(sentence in shown, shown)
-            equal(lost.log().count(sentence.encode()), 1, sentence)
+            equal(lost.log().partition(b'Founded the cluster')[2].count(sentence.encode()), 1, sentence)
 
 
 def greeting(newest=999, oldest=1):
@@ -772,6 +772,13 @@ def hello(newest=999, oldest=1, more=b''):
 def next_message(s):
     length, kind = struct.unpack('<IB8x', s.recv(13, socket.MSG_WAITALL))
     return kind, s.recv(length, socket.MSG_WAITALL)
+
+
+def greeting_of_member(port):
+    """Node 9 says of its cluster what the member at this port says."""
+    with socket.create_connection(('127.0.0.1', port), servers.PATIENCE_S) as s:
+        s.sendall(hello())
+        return greeting()[:42] + next_message(s)[1][42:-32]
 
 
 @suite.test
@@ -795,9 +802,9 @@ def versions_that_have_one_in_common_talk(t):
 def greetings_that_end_leave_room_for_others(t):
     """Only 64 may be greeting at a time. Wherever one ends, its place is free again."""
     def prove(s, secret):
-        s.sendall(hello())
+        s.sendall(message(1, own))
         theirs = next_message(s)[1][:-32]
-        s.sendall(message(3, hmac.digest(secret, greeting()[:len(theirs)] + theirs + b'\1', 'sha256')))
+        s.sendall(message(3, hmac.digest(secret, own + theirs + b'\1', 'sha256')))
         return bool(s.recv(1))
 
     ways = {'silence': lambda s: None,
@@ -809,6 +816,7 @@ def greetings_that_end_leave_room_for_others(t):
             'another secret': lambda s: equal(prove(s, b'another'), False),
             'a welcome': lambda s: equal(prove(s, SECRET.encode()), True)}
     with Cluster(t, 2, first=1) as cluster:
+        own = greeting_of_member(cluster.links[1])
         for name, way in ways.items():
             for i in range(70):
                 try:
@@ -830,9 +838,9 @@ def a_link_that_ends_while_the_next_one_greets_is_lost_only_if_that_fails(t):
     """As when two nodes dial each other at once, and the end of the spare link overtakes the proof on the other."""
     def greet():
         s = socket.create_connection(('127.0.0.1', cluster.links[1]), servers.PATIENCE_S)
-        s.sendall(hello())
+        s.sendall(message(1, own))
         theirs = next_message(s)[1][:-32]
-        return s, message(3, hmac.digest(SECRET.encode(), greeting()[:len(theirs)] + theirs + b'\1', 'sha256'))
+        return s, message(3, hmac.digest(SECRET.encode(), own + theirs + b'\1', 'sha256'))
 
     def prove(s, proof):
         s.sendall(proof)
@@ -849,6 +857,7 @@ def a_link_that_ends_while_the_next_one_greets_is_lost_only_if_that_fails(t):
         return [cluster.nodes[1].log().count(line) for line in (b'Linked with node 9', b'Lost the link to node 9')]
 
     with Cluster(t, 1) as cluster:
+        own = greeting_of_member(cluster.links[1])
         second, failing = greet(), greet()[0]
         end(prove(*greet()))
         end(prove(*second))

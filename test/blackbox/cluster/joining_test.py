@@ -110,7 +110,7 @@ def a_new_node_refuses_commands_while_it_copies(t):
 
 @suite.test
 def a_node_that_served_alone_refuses_commands_while_it_copies(t):
-    for meets, args in (1, []), (2, ['--cluster-replication-factor', 2]), (1, ['--consistency', 'causal']):
+    for meets, args in (1, []), (2, []), (1, ['--consistency', 'causal']):
         with slow_to_copy(t, *args) as cluster:
             late = join_late(cluster, meets)
             wait_said(late, b'Linked with node 1')
@@ -120,6 +120,14 @@ def a_node_that_served_alone_refuses_commands_while_it_copies(t):
             talk(late.conn(), PROBES, '{k0}')
             equal(cluster.info(2)['cluster_id'], cluster.info(1)['cluster_id'])
         t.stop_all()
+
+
+@suite.test
+def a_node_that_served_alone_forwards_while_it_copies(t):
+    with slow_to_copy(t, '--cluster-replication-factor', 2) as cluster:
+        late = join_late(cluster, 2)
+        wait_until(lambda: late.log().count(b'Serving as node 2') == 2, 60, 'it serves again')
+        talk(late.conn(), PROBES, '{k0}')
 
 
 @suite.test

@@ -373,7 +373,7 @@ def a_node_that_was_cut_off_while_the_others_restarted_merges(t):
 
 
 @suite.test
-def a_cluster_that_was_begun_with_empty_disks_gets_the_last_copy(t):
+def nodes_with_empty_disks_wait_for_the_last_copy(t):
     with Cluster(t, 3, DURABLE) as cluster:
         run(cluster, 1, 'MSET n 10 kept 1 both old', 'WAIT 2 25000')
         run(cluster, 3, 'INCR n')
@@ -381,9 +381,13 @@ def a_cluster_that_was_begun_with_empty_disks_gets_the_last_copy(t):
             end(server, True)
             if node != 3:
                 shutil.rmtree(os.path.join(server.dir, 'weft-data'))
+                server.awaits_data = False
         at_once(lambda node: cluster.nodes[node].start(), [1, 2])
-        run(cluster, 1, 'SET both new')
+        wait_until(lambda: 'It does not answer' in cluster.info(1)['cluster_waits_for'], 60, 'it misses node 3')
+        true(cluster.nodes[1].conn().call('SET', 'both', 'lost')[1].startswith(b'LOADING'), 'it takes no write')
         cluster.nodes[3].start()
+        cluster.settle()
+        run(cluster, 1, 'SET both new')
         wanted = {b'n': b'11', b'kept': b'1', b'both': b'new'}
         wait_until(lambda: {key: x[1] for key, x in cluster.wait_equal().items()} == wanted, 20, 'all has returned')
 

@@ -7,7 +7,7 @@ import shutil
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import QUICK, Cluster, at_once, config_file, start_member  # noqa: E402
+from cluster import QUICK, Cluster, at_once, config_file, found_alone, start_member  # noqa: E402
 from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 from placement import key_on, placed  # noqa: E402
 from queries import OK, call, fails, pairs  # noqa: E402
@@ -54,7 +54,8 @@ def changes_reach_a_member_that_was_away_and_outlast_a_crash(t):
         true(b'clear-text' not in stored.read_bytes() and words[0] in stored.read_bytes(), 'a hash')
         for node in 1, 2:
             cluster.lose(node)
-        cluster.nodes[3].restart()
+        cluster.nodes[3].stop(keeps_dir=True)
+        found_alone(cluster.nodes[3])
         equal((admitting(cluster, 'app', 'clear-text'), admitting(cluster, 'leaver', 'old')), ({3}, set()))
         equal(cluster.nodes[3].info()['maxmemory'], '104857600')
 
@@ -346,11 +347,7 @@ def a_forgotten_member_brings_back_its_own_changes_but_no_deleted_user(t):
 
 @suite.test
 def a_merge_keeps_the_users_of_both_clusters(t):
-    both = [start_member(t, node, *SHARED, '--cluster-name', 'shop', start=False) for node in (1, 2)]
-    for node, s in enumerate(both, 1):
-        s.awaits_data = False
-        wait_for(lambda s=s.start(): s.conn().call('CLUSTER', 'CREATE'), OK)
-        wait_for(lambda s=s: s.conn().call('DBSIZE'), (':', 0))
+    both = [found_alone(start_member(t, node, *SHARED, '--cluster-name', 'shop', start=False)) for node in (1, 2)]
     for node, s in enumerate(both, 1):
         create(s, 'of%d' % node)
     for s in both:

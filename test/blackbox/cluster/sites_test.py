@@ -321,12 +321,15 @@ def a_witness_that_has_served_alone_does_not_decide_the_factor(t):
     with Cluster(t, 2, [*QUICK, '--save', ''], first=1) as cluster:
         cluster.nodes[1].kill()
         cluster.network.isolate(1)
-        witness = cluster.add(2, '--cluster-witness', 'yes', start=False)
+        witness = cluster.add(2, '--cluster-witness', 'yes', '--cluster-seeds', '', start=False)
         witness.launch()
         wait_until(lambda: b'Serving as node 2' in witness.log(), 60, 'the witness serves alone')
         cluster.nodes[1].args += ['--cluster-replication-factor', '1']
         cluster.nodes[1].start()
-        cluster.heal()
+        cluster.call(1, 'SET', 'key', 1)
+        cluster.network.heal()
+        cluster.call(1, 'CLUSTER', 'MEET', '127.0.0.1', witness.port, cluster.network.port(2))
+        cluster.settle()
         equal([number(cluster, node, 'replication_factor') for node in (1, 2)], [1, 1])
 
 

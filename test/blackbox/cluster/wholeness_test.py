@@ -353,14 +353,11 @@ def a_backup_has_every_home_write_that_was_acknowledged_before_it(t):
 @suite.test
 def an_empty_node_that_has_reached_no_seed_gives_no_backup(t):
     port = servers.free_port()
-    first = start_member(t, 1, *QUICK, seeds=[port])
-    true('reached none of its seeds' in back_up(first), 'it fails by name')
-    first.conn()('MSET', 'written', 1, *(word for i in range(5000) for word in (i, 1)))
-    first.restart()     # every partition has data now
-    true('reached none of its seeds' in back_up(first), 'it remembers that')
-    start_member(t, 2, *QUICK, port=port, seeds=[first.cluster_port])
-    wait_until(lambda: isinstance(back_up(first), bytes), 60, 'it succeeds', 0.1)
-    true(b'written' in back_up(first), 'it has the key')
+    first = start_member(t, 1, *QUICK, seeds=[port], awaits_data=False)
+    wait_until(lambda: int(first.info()['uptime_in_seconds']) > 1, 60, 'its start wait is over')
+    fails(first.conn().call('SYNC'), 'LOADING')
+    start_member(t, 2, *QUICK, port=port, seeds=[first.cluster_port]).conn()('SET', 'written', 1)
+    wait_for(lambda: back_up(first), lambda file: isinstance(file, bytes) and b'written' in file)
 
 
 @suite.test

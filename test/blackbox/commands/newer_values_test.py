@@ -63,8 +63,8 @@ def concurrent_commands_merge(t):
                b'lock': (b'two', -1), b'kept': (b'new', -1), b'unseen': (b'x', -1),
                b'a': (b'1', FAR_MS), b'b': (b'2', FAR_MS + 1), b'c': (b'2', FAR_MS + 1)})
         equal(one('INCREX', 'hits', 'UBOUND', 5), [10, 0])
-        wait_until(lambda: re.search(rb'Keys that match (b )?lock( b)? are', cluster.nodes[2].log()), 20,
-                   'the warning about SET IFEQ')
+        wait_until(lambda: re.search('Keys that match (b )?lock( b)? are', repr(two('DOCTOR'))), 20,
+                   'the finding about SET IFEQ')
 
 
 @suite.test

@@ -169,10 +169,12 @@ def a_start_that_stands_still_gets_no_more_time(t):
 
 
 @suite.test
-def a_member_that_reaches_nobody_is_ready_when_it_serves(t):
+def a_new_node_that_reaches_nobody_is_started_and_says_when_it_serves(t):
     m = Manager(t, *member_args(1, seeds=[servers.free_port()], bind=None), '--cluster-start-wait-ms', 300)
     m.server.launch()
-    equal(m.until('READY')[-1]['STATUS'], SERVES)
+    true(m.until('READY')[-1]['STATUS'].startswith('Waiting for the cluster'), 'systemd does not time it out')
+    equal([m.ping(), m.server.conn()('CLUSTER', 'CREATE')], [b'LOADING', b'OK'])
+    m.until('STATUS', SERVES)
     equal(m.ping(), b'PONG')
 
 

@@ -8,7 +8,7 @@ import sys
 import tempfile
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import QUICK, Cluster, config_file, end, member_args  # noqa: E402
+from cluster import QUICK, Cluster, config_file, end, found_alone, member_args  # noqa: E402
 from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 from homes import change, insist, wait_said  # noqa: E402
 from queries import fails, findings, pairs  # noqa: E402
@@ -29,8 +29,8 @@ def settings(server):
 
 def lone_member(t, *args, **how):
     """Its only seed is a node that is down."""
-    return t.start([*member_args(1, seeds=[servers.free_port()]), '--cluster-start-wait-ms', 0, *args],
-                   awaits_data=False, **how)
+    return found_alone(t.start([*member_args(1, seeds=[servers.free_port()]), '--cluster-start-wait-ms', 0, *args],
+                               start=False, **how))
 
 
 def refuses(t, reason, *args):
@@ -232,7 +232,6 @@ def doctor_names_settings_that_contradict_it(t):
 
     for name, factor in ('partitioned', 'all'), ('active-active', 2):
         s = lone_member(t, '--topology', name)
-        wait_for(lambda s=s: s.conn().call('DBSIZE'), (':', 0), 'it has given up its seed')
         equal(conflict(s), '')
         s.conn()('CONFIG', 'SET', 'cluster-replication-factor', factor)
         wait_for(lambda s=s: conflict(s), lambda text: 'but cluster-replication-factor' in text)

@@ -170,24 +170,16 @@ def a_change_needs_all_members(t):
 
 
 @suite.test
-def a_joiner_learns_the_patterns_and_its_keys_are_adopted(t):
+def a_founder_learns_the_patterns_and_its_keys_move_to_the_home(t):
     alone = t.start(args=WAL)
     fill_lists(alone.conn(), 50)
-    alone.conn()('SET', 'm:both', 'joiner')
     alone.conn()('SAVE')
-    with homed(t, 3, keys='m:*', first=2) as cluster:
-        cluster.nodes[1].conn()('SET', 'm:both', 'home')
-        cluster.args = list(FAST)
-        joiner = cluster.add(3, *WAL, start=False)
-        alone.copy_data(joiner.dir)
-        joiner.start()
-        cluster.settle(up_to='ready')
-        equal(cluster.info(3)['cluster_home_keys'], 'm:*')
-        wait_until(lambda: insist(joiner, 'EXISTS', *('m:%d' % i for i in range(50))) == 50, 60, 'all are adopted')
-        wait_for(lambda: logs(cluster), lambda text: 'deleted 1 whose' in text)
-        wait_for(lambda: sizes(cluster), {51})
+    with Cluster(t, 3, [*FAST, *WAL], each=lambda node: ('--cluster-home-keys', 'm:*') * (node < 3),
+                 prepare=lambda node, s: node == 3 and alone.copy_data(s.dir)) as cluster:
+        cluster.settle(patterns='m:*')
+        equal(insist(cluster.nodes[3], 'EXISTS', *('m:%d' % i for i in range(50))), 50)
+        wait_for(lambda: sizes(cluster), {50})
         check_lists(cluster.nodes[2], 50)
-        equal(joiner.conn()('GET', 'm:both'), b'home')
 
 
 @suite.test
@@ -218,8 +210,12 @@ def the_keys_of_a_group_that_was_founded_apart_are_kept(t):
         cluster.settle(up_to='ready')
         insist(loser, 'MSET', 'm:both', 'loser', 'own:key', 'kept')
         fill_lists(loser.conn(), 30)
-        loser.conn()('CLUSTER', 'MEET', *cluster.network.address(1).split(':')[:1], cluster.nodes[1].port,
-                     cluster.network.port(1))
+
+        def meet():
+            return loser.conn()('CLUSTER', 'MEET', '127.0.0.1', cluster.nodes[1].port, cluster.network.port(1))
+        wait_for(lambda: meet() and loser.info()['cluster_split'], '1')
+        loser.conn()('CLUSTER', 'MERGE', loser.info()['cluster_other_id'])
+        wait_for(lambda: meet() and loser.info()['cluster_peers'], '2')
         wait_for(lambda: logs(cluster), lambda text: 'it has kept 32, and dropped 0' in text)
         cluster.settle(patterns='m:*')
         wait_until(lambda: insist(loser, 'EXISTS', *('m:%d' % i for i in range(30))) == 30, 60, 'all are adopted')

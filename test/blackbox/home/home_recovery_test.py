@@ -8,8 +8,8 @@ import shutil
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import Cluster, QUICK, end, number, start_member  # noqa: E402
-from harness import Suite, equal, true, wait_until  # noqa: E402
+from cluster import Cluster, QUICK, end, found_alone, number, start_member  # noqa: E402
+from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 from homes import ALWAYS, change, homed, insist, others, start_again, wait_home, wait_said  # noqa: E402
 from queries import fails  # noqa: E402
 import resp  # noqa: E402
@@ -177,10 +177,11 @@ def a_node_without_persistence_remembers_the_patterns(t):
         change(cluster, 1, 'h:*')
         cluster.settle()
         equal(insist(cluster.nodes[3], 'SET', 'h:lock', 'first', 'NX'), b'OK')
+        cluster.nodes[3].awaits_data = False
         s = restart_cut_off(cluster, 3)
-        fails(s.conn().call('SET', 'h:lock', 'second', 'NX'), 'CLUSTERDOWN')
-        cluster.network.heal()
-        equal(insist(s, 'GET', 'h:lock'), b'first')
+        fails(s.conn().call('SET', 'h:lock', 'second', 'NX'), 'LOADING')
+        s.kill()
+        fails(found_alone(s).conn().call('SET', 'h:lock', 'second', 'NX'), 'CLUSTERDOWN')
 
 
 @suite.test
@@ -195,6 +196,8 @@ def the_only_seed_is_warned_and_founds_no_second_group(t):
         fails(s.conn().call('SET', 'h:lock', 'second', 'NX'), 'CLUSTERDOWN')
         wait_said(s, b'has not met the members that had them')
         cluster.network.heal()
+        wait_for(lambda: s.info()['cluster_id'], cluster.info(2)['cluster_id'])
+        cluster.settle(up_to='ready')
         equal(insist(s, 'GET', 'h:lock'), b'first')
 
 

@@ -278,7 +278,7 @@ def an_earlier_time_is_restored(t):
     s.stop()
     restored = member(t, 2, *bucket.args, '--restore-at', at)
     equal(insist(restored, 'GET', 'job'), b'early')
-    says(restored, b'1 became ordinary keys')  # as it is not configured with any patterns
+    equal(restored.info()['cluster_home_keys'], '*', 'a missing line removes no patterns')
 
 
 @suite.test

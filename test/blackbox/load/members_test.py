@@ -168,14 +168,16 @@ def empty_nodes_join_a_named_cluster_after_a_load(t):
 
 
 @suite.test
-def a_node_that_starts_empty_and_alone_keeps_its_writes(t):
+def a_node_that_starts_empty_and_alone_waits_for_the_loaded_data(t):
     with Cluster(t, 2, QUICK) as cluster:
         load(cluster.nodes[1].conn(), SMALL)
         cluster.network.isolate(2)
+        cluster.nodes[2].awaits_data = False
         cluster.nodes[2].restart(without_data=True)
-        cluster.call(2, 'SET', 'later', 1)
+        wait_for(lambda: cluster.info(2)['cluster_waits_for'], lambda text: 'It does not answer' in text)
+        fails(cluster.nodes[2].conn().call('SET', 'later', 1), 'LOADING')
         cluster.heal()
-        equal(len(cluster.wait_equal()), SMALL_KEYS + 1)
+        equal(len(cluster.wait_equal()), SMALL_KEYS)
 
 
 @suite.test

@@ -299,7 +299,7 @@ def a_new_cluster_delays_a_load_until_all_keys_are_at_home(t):
     members = [t.start([*args, '--topology', 'consistent'], awaits_data=False) for args in direct_members(3).values()]
     with members[0].conn() as c:
         reply = wait_for(lambda: c.call('LOAD', 'STAGE', 'PRIMARY', '127.0.0.1', primary.port, 'FOLLOW'),
-                         lambda reply: 'TRYAGAIN' not in repr(reply), pause_s=0.001)
+                         lambda reply: 'TRYAGAIN' not in repr(reply) and 'LOADING' not in repr(reply), pause_s=0.001)
         equal(reply[0], ':', repr(reply))
         start(c, 'following')
 

@@ -18,9 +18,10 @@ from keyspace import read_keyspace  # noqa: E402
 from queries import OK, call, fails, wait_info  # noqa: E402
 from relay import crc32c  # noqa: E402
 from releases import LAST, begin, end, released_server, replace  # noqa: E402
-from server import refusing_socket  # noqa: E402
+from server import Server, refusing_socket  # noqa: E402
 from shared_settings import ALL, SHARED, admitting, edit, values, wait_login  # noqa: E402
 
+Server.founds_at_once = False
 suite = Suite('downgrade')
 ERASED = b' +@search ', b' slowlog-max-len=', b',allkeys-lfu,'
 # Options of FT.CREATE in Redis 8, as (before SCHEMA, after it).
@@ -226,7 +227,9 @@ def a_node_that_has_reached_no_seed_shares_no_new_word(t):
     with refusing_socket() as seed:
         s = start_member(t, 1, *SHARED, seeds=[seed.getsockname()[1]], start=False)
         s.binary = server_with_new_words(t, s.dir)
-        fails(attempt(s.start(), 'ACL', 'SETUSER', 'app', '-@search'), 'ERR', 'yet to learn what the other members run')
+        s.awaits_data = False
+        wait_for(lambda s=s.start(): s.info()['cluster_membership'], 'new')
+        fails(attempt(s, 'ACL', 'SETUSER', 'app', '-@search'), 'LOADING', 'not a member')
 
 
 @suite.test

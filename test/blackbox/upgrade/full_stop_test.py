@@ -97,7 +97,8 @@ def a_cluster_of_0_1_0_opens_with_a_password_and_tls(t):
     nodes = secured_members(t, 3, *DURABLE)
     for node, s in nodes.items():
         stored.unpack('0.1.0/loaded-%d' % node, s.dir)
-    at_once(lambda s: begin(s, released_server(LAST)), nodes.values())
+        s.binary = released_server(LAST)
+    at_once(lambda s: s.start(), nodes.values())
     upgrade_all(t, nodes)
     go_on_writing(nodes, '0.1.0/loaded', log_in)
 

@@ -7,7 +7,7 @@ import threading
 
 from relay import message
 
-HELLO, REFUSAL = 1, 5  # kinds of message
+HELLO, CHALLENGE, REFUSAL = 1, 2, 5  # kinds of message
 VERSIONS = {'0.1.0': 8, '0.2.0': 9, '0.3.0': 10, '0.4.0': 11}
 REASONS = {'0.1.0': b"it runs a version too far from this one's. Upgrade by one release at a time",
            '0.2.0': b'it runs a version with another replication protocol',  # a page of its manual follows
