@@ -7,9 +7,9 @@
  * a failure, not an empty archive. Folders within it are made. What a crash has left of a put is removed by a
  * later listing.
  *
- * A mount or unmount puts another directory at the same path. So the first put leaves an empty file .id-CHANCE
- * there, and once such a file has been seen, all requests fail while it is missing.
- * Looking at names blocks the owner's thread; contents are read and written beside it. */
+ * A mount or unmount puts another directory at the same path. So the first put leaves an empty file
+ * .id-CHANCE there, and once such a file has been seen, all requests fail while it is missing. Looking at
+ * names blocks the owner's thread; contents are read and written beside it. */
 #include "bucket/store.h"
 #include "base/check.h"
 

@@ -234,13 +234,18 @@ static bool is_polled(const struct loader_source *source)
     return source && source->calls->poll;
 }
 
+static void watch_free_space(struct loader *loader)
+{
+    if (loader->source) loader_measure_disk(loader, shard_monotonic_us(loader->shard) - MEASURE_US);
+}
+
 static enum loader_pace run_step(struct loader *loader)
 {
     const enum loader_step step = loader->machine.step;
     const char *why = check(loader, loader->target);
     if (why)
         return loader_fail(loader, "%s", why + (loader_is_temporary(why) ? strlen(LOADER_TRY_AGAIN) : 0));
-    if (loader->source) loader_measure_disk(loader, shard_monotonic_us(loader->shard) - MEASURE_US);
+    watch_free_space(loader);
     loader->waits_for = NULL;
     if (is_polled(loader->source) && !loader->source->calls->poll(loader)) return LOADER_FAILS;
     switch (step) {

@@ -567,7 +567,8 @@ bool syncs_has_answered(struct forward_shard *own, unsigned node, struct forward
 /* All nodes that can be asked have answered. A slow one is not waited for beyond forward_answer_us(), unless
  * it is among `needed`, or it takes that one for a majority of the voters. */
 bool syncs_is_over(struct forward_shard *own, struct forward_round round, uint64_t needed);
-/* A majority of the voters has stored the definitions that this node had before the round, and sent its own. */
+/* A majority of the voters has stored the definitions that this node had before the round, and sent its
+ * own. */
 bool syncs_are_stored(struct forward_shard *own, uint64_t number);
 void syncs_ask_again(struct forward_shard *own, unsigned node); /* unless an answer is on its way */
 void syncs_send(struct forward_shard *own);                     /* at the end of an iteration */

@@ -72,8 +72,8 @@ const char *identity_describe_wait(const struct cluster *cluster, char text[IDEN
 bool identity_is_member(const struct cluster_thread *t);
 /* A founder whose member table lacks the holder of a share must neither serve, nor store that table. */
 bool identity_lacks_share(const struct cluster_thread *t);
-/* It has no link, and a member's place is taken by another cluster's node. So its disk is probably from before
- * a restore, and it must not begin to serve. */
+/* It has no link, and a member's place is taken by another cluster's node. So its disk is probably from
+ * before a restore, and it must not begin to serve. */
 bool identity_seems_replaced(const struct cluster_thread *t);
 /* While the membership has no links. False: the connection is not taken as a probe. */
 bool identity_admits_probe(const struct cluster_thread *t);

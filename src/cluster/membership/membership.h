@@ -16,9 +16,9 @@
  *     LOADING   has no links.
  *     WAITING   never serves for lack of peers: its archive says that another member has the data.
  *     SEEKING   has no open link, JOINING has one. With no other seed or member there is nobody to wait for.
- *     SERVING   is final, but for ON_VACATED. It does not begin while a member or seed runs a release that is too old to be
- *               linked: the cluster would split, and a rolling upgrade would stop the nodes with the data.
- *               Nor does it begin while the caller says that the node lacks data.
+ *     SERVING   is final, but for ON_VACATED. It does not begin while a member or seed runs a release that is
+ *     too old to be linked: the cluster would split, and a rolling upgrade would stop the nodes with the
+ *     data. Nor does it begin while the caller says that the node lacks data.
  *
  * A link carries both directions, whichever side dialled it. Link IDs are never reused.
  *
@@ -135,7 +135,7 @@ struct membership_hello {
 enum membership_event_kind {
     ON_TICK,
     ON_ANNOUNCE, /* address: this node's; at the start, and when it changes. The host may be empty */
-    ON_LOADED, /* table: as saved, or empty; waits_for_data; restorers. Again if the archive is restored later */
+    ON_LOADED, /* table: as saved, or empty; waits_for_data; restorers. Again after a later restore */
     ON_VACATED,    /* it has served alone, and is to join another cluster (identity/identity.h) */
     ON_MEET,       /* address */
     ON_FORGET,     /* node */

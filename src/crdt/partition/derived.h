@@ -61,8 +61,8 @@ struct derived_job {
  * replace keys that exist. No repair into the partition may be under way, and the caller must tell the peers
  * that it has gained state. False: no memory; the call may be repeated, unless it consumes the keys. */
 bool derived_write(struct crdt *crdt, const struct derived_job *job, struct slice keys);
-/* After the last write: keys of the source that it has left out were evicted, so other nodes keep them. Only a
- * snapshot stores that. */
+/* After the last write: keys of the source that it has left out were evicted, so other nodes keep them. Only
+ * a snapshot stores that. */
 void derived_note_evictions(struct crdt *crdt);
 
 #endif

@@ -1,9 +1,9 @@
 /* Who writes: finding the newest manifest, claiming the next one, and the lease.
  *
- * The writer adds a manifest three times in each archive-lease, and releases the lease in its last one. Others
- * wait, by their own clocks, until none has come for that long. So does the writer's own directory after a
- * crash, since it could be a copy. The lease keeps a live writer in place; the archive's integrity does not
- * depend on it (A1). Shares have none, since only a member that its cluster has admitted writes one.
+ * The writer adds a manifest three times in each archive-lease, and releases the lease in its last one.
+ * Others wait, by their own clocks, until none has come for that long. So does the writer's own directory
+ * after a crash, since it could be a copy. The lease keeps a live writer in place; the archive's integrity
+ * does not depend on it (A1). Shares have none, since only a member that its cluster has admitted writes one.
  *
  * Old manifests are deleted, so a writer that has slept could create one for the second time. That takes a
  * grace at least: so twice in that time a writer looks whether there is a later one than its own. */

@@ -18,8 +18,8 @@ void export_step(struct export *export); /* after each turn */
 void export_cancel(struct export *export);
 void export_end(struct export *export); /* the node has stopped */
 
-/* An RDB file that lacks some of its cluster's keys has this auxiliary field. Its value is the partitions that
- * the file has whole, as 64 hexadecimal digits; earlier releases wrote "1". */
+/* An RDB file that lacks some of its cluster's keys has this auxiliary field. Its value is the partitions
+ * that the file has whole, as 64 hexadecimal digits; earlier releases wrote "1". */
 #define EXPORT_SHARE_FIELD "weft-share"
 #define EXPORT_SHARE_ADVICE                                                                                  \
     "holds only one node's share of a cluster's keys. Give `--import` the files of all members together, "   \

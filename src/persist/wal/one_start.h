@@ -5,7 +5,8 @@
  * gets its name, so one rename makes both the option's data and its record valid. Until then the directory is
  * unchanged, and the option acts again.
  *
- * Both functions block on the disk. Tests: test/blackbox/persistence/data_directory_test.py, the simulator. */
+ * Both functions block on the disk. Tests: test/blackbox/persistence/data_directory_test.py, the
+ * simulator. */
 #ifndef WEFT_PERSIST_WAL_ONE_START_H
 #define WEFT_PERSIST_WAL_ONE_START_H
 
@@ -22,7 +23,8 @@ struct one_start_host {
 };
 
 /* Before anything reads the configuration: clears the options in it that have acted already, and removes from
- * the file those that it lacks. `record` is for one_start_store(). False: the start is refused for `reason`. */
+ * the file those that it lacks. `record` is for one_start_store(). False: the start is refused for
+ * `reason`. */
 [[nodiscard]] bool one_start_apply(const struct one_start_host *host, struct config *config,
                                    char record[LOG_OPTIONS_MAX], char reason[LOG_REASON_MAX]);
 /* Any thread. Writes only if the file differs, and never for an empty record. Returns 0 or -errno. */

@@ -175,6 +175,7 @@ struct world {
 
 static bool has_source(const struct world *w, unsigned index)
 {
+    CHECK(w->count);
     return (index + w->count - w->keeper) % w->count < w->shares;
 }
 

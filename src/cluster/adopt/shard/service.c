@@ -132,7 +132,8 @@ static int advance(struct shard *shard, struct adopt_shard *own, struct partitio
     return error;
 }
 
-/* The work is no event, and no client's lookup. What has expired is kept, as crdt/partition/derived.h asks. */
+/* The work is no event, and no client's lookup. What has expired is kept, as crdt/partition/derived.h
+ * asks. */
 static int work_on(struct shard *shard, struct adopt_shard *own, struct partition *partition)
 {
     struct store_env *env = shard_env(shard);

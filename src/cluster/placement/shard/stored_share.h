@@ -8,8 +8,8 @@
 
 #include "persist/wal/recover.h"
 
-/* Sets `is_share` and `share` of `found`. `dir`: the directive's value. `node`: the member's ID, or 0 if that is
- * unknown. The result is void if the files turn out to have no dots. */
+/* Sets `is_share` and `share` of `found`. `dir`: the directive's value. `node`: the member's ID, or 0 if that
+ * is unknown. The result is void if the files turn out to have no dots. */
 void stored_share_find(struct io *io, const char *dir, unsigned node, struct log_found *found);
 
 #endif
