@@ -296,6 +296,10 @@ static bool import_share(struct node *node, const struct config *config, char *e
         snprintf(error, error_len, "import-share needs `--import` with an RDB file");
         return false;
     }
+    if (!node->cluster && count > 1) {
+        snprintf(error, error_len, "import-share needs a cluster, whose other nodes take the other shares");
+        return false;
+    }
     const struct bitmap256 own = ranking_find_first((unsigned)share, ((UINT64_C(1) << count) - 1) << 1);
     node->loading.skipped = bitmap_without(bitmap_all(), own);
     return import_rdb_files(node, config->import_file.ptr, error, error_len);

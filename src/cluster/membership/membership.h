@@ -134,8 +134,8 @@ struct membership_hello {
 /* Each names the fields that it uses. An event for a link that has been closed is ignored. */
 enum membership_event_kind {
     ON_TICK,
-    ON_ANNOUNCE, /* address: this node's; at the start, and when it changes. The host may be empty */
-    ON_LOADED, /* table: as saved, or empty; waits_for_data; restorers. Again after a later restore */
+    ON_ANNOUNCE,   /* address: this node's; at the start, and when it changes. The host may be empty */
+    ON_LOADED,     /* table: as saved, or empty; waits_for_data; restorers. Again after a later restore */
     ON_VACATED,    /* it has served alone, and is to join another cluster (identity/identity.h) */
     ON_MEET,       /* address */
     ON_FORGET,     /* node */

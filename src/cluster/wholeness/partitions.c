@@ -151,8 +151,10 @@ void wholeness_end_step(struct cluster_thread *t, const struct spread_view *view
     struct wholeness_shared *shared = &t->shared->wholeness;
     const bool is_lacking = update_notice(t) || !t->spread.has_started;
     const struct wholeness_notice all = find_outdated(t, view);
-    const struct bitmap256 missing = bitmap_or(all.outdated, t->wholeness.stranded);
-    const bool is_stranded = !bitmap_is_empty(&t->wholeness.stranded);
+    /* A refused node has dropped its links itself, so it must not ask for healthy members to be forgotten. */
+    const struct bitmap256 stranded = t->status->refusal ? (struct bitmap256){} : t->wholeness.stranded;
+    const struct bitmap256 missing = bitmap_or(all.outdated, stranded);
+    const bool is_stranded = !bitmap_is_empty(&stranded);
     if (is_stranded)
         cluster_complain(
             t,

@@ -429,7 +429,8 @@ static bool read_settings(struct archive *a, const struct config *config, char e
         !read_duration("archive-lease", &config->archive_lease, 30000, &s->lease_us, error))
         return false;
     s->interval_us = sooner(s->interval_us, s->lease_us / 3); /* each renewal may as well carry the changes */
-    return read_duration("archive-keep-time", &config->archive_keep_time, s->interval_us, &s->keep_us, error) &&
+    return read_duration("archive-keep-time", &config->archive_keep_time, s->interval_us, &s->keep_us,
+                         error) &&
            read_duration("archive-grace", &config->archive_grace, 2 * s->interval_us, &s->grace_us, error);
 }
 

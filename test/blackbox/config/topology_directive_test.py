@@ -177,10 +177,11 @@ def a_node_keeps_its_role_on_its_own_disk_and_on_a_new_one(t):
             refuses_to_start(s, remedy)
             shutil.rmtree(os.path.join(s.dir, 'weft-data'))
             os.truncate(s.log_path, 0)
-            s.args += ['--cluster-start-wait-ms', '600000']
             s.launch()
             wait_said(s, remedy.encode())
-            fails(s.conn().call('GET', 'k'), 'LOADING')
+            wait_until(lambda s=s: int(s.info()['uptime_in_seconds']) > 2, 30, 'its start wait is over')
+            fails(s.conn().call('GET', 'k'), 'LOADING', 'is joining')
+            true(b'CLUSTER FORGET' not in s.log(), 'it does not blame the members')
             equal([row[:2] for row in roles()], [row[:2] for row in wanted])
             s.kill()
             s.args += option

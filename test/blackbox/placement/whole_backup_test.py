@@ -197,6 +197,7 @@ def a_wrong_share_is_named(t):
     server.conn()('SET', 'a', 1)
     path = back_up(server)
     for args, text in ((['--import', path, '--import-share', '4/3'], 'must be K/N'),
+                       (['--import', path, '--import-share', '1/3'], 'needs a cluster'),
                        (['--import-share', '1/3'], 'needs `--import`')):
         try:
             t.start(args)
