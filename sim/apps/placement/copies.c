@@ -245,7 +245,8 @@ static void copies_process_ends(struct process *m, bool loses_power)
                              nemesis_of(m->run)->noise_until_us == LONG_AGO_US;
     for (int tag = 0; tag < placement_of(m->run)->tag_count; tag++) {
         struct copy *copy = &placed(m)->copies[tag];
-        const struct seen lost = copy->live;
+        struct seen lost = copy->live;
+        merge(&lost, &copy->answered); /* it may not have loaded those yet */
         if (!process_stores(m)) destroy(m, tag, &copy->live);
         if (!keeps_pages) copy->answered = (struct seen){0};
         copy->live = (struct seen){0};
