@@ -362,6 +362,8 @@ static void play_restore(struct run *run)
     if (!leaves_option) repeats_of(run)->options[importer->index][0] = '\0';
     remove_some(importer);
     check(run, "after removals");
+    /* It may be the only holder. */
+    if (run->plan.logs[importer->index] == PLAN_SAVES) app_demand(importer, "SAVE");
     if (leaves_option) nemesis_crash(importer, IO_SIM_KILL, false, 0);
     check_with_home(run, "after a restart that repeats the import");
 
