@@ -68,11 +68,11 @@ def download(server):
     return path
 
 
-def check_file(t, server, path):
+def check_file(t, server, path, *options):
     """It has each key once."""
     said = subprocess.run(['redis-check-rdb', path], check=True, capture_output=True, text=True).stdout
     true('] %d keys read' % server.conn()('DBSIZE') in said, said)
-    copy = t.start(['--import', path])
+    copy = t.start(['--import', path, *options])
     equal(digest(copy), digest(server))
     equal(copy.conn()('FUNCTION', 'LIST'), server.conn()('FUNCTION', 'LIST'))
     copy.kill()
@@ -331,7 +331,7 @@ def one_key_is_most_of_a_share(t):
         fill_key(server, 'large', ('RPUSH',))
         path = save(server)
         check_peak(server, 'save-rdb of a share', backlog_mb=1)
-        check_file(t, server, path)
+        check_file(t, server, path, '--repair', 'yes')
         with open(path, 'rb') as f:
             true(b'weft-share' in f.read(200), 'the file is marked')
 
