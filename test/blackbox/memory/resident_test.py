@@ -141,11 +141,13 @@ def they_wait_over_a_slow_line_and_when_cut_off(t):
 
 @suite.test
 def they_wait_on_a_member_that_is_still_copying(t):
-    with Cluster(t, 2, [*CACHE, '--cluster-start-wait-ms', 200]) as cluster:
+    with Cluster(t, 2, [*CACHE, '--cluster-start-wait-ms', 200],
+                 each=lambda node: ('--save', '3600 1') * (node == 1)) as cluster:
+        server = cluster.nodes[1]
+        server.stop(keeps_dir=True)
         overwrite(cluster.nodes[2], SIZES[1:2])
-        cluster.lose(1)
         cluster.network.isolate(1)
-        server = cluster.add(1, settles=False)
+        server.start()
         wait_until(lambda: server.conn().call('EXISTS', 'old') == (':', 0), 60, 'it serves without the data')
         with starved(server, 'weft-pages'):
             overwrite(server, SIZES[:1])
