@@ -53,7 +53,7 @@ static void rolling_restart(struct run *run)
     }
 }
 
-/* A node hands its writes over, and is assigned the partition again while their only holder is down. */
+/* A node hands its writes over, and is assigned the partition again while their only holder is forgotten. */
 static void own_writes_are_away(struct run *run)
 {
     struct process *writer = ranked(run, 0);
@@ -63,6 +63,8 @@ static void own_writes_are_away(struct run *run)
     kill_for(heir, FOR_GOOD_MS);
     nemesis_command(writer, "CLUSTER DRAIN CANCEL");
     await(writer, HOLDING_GAINS);
+    run_wait(run, 500);
+    nemesis_forget(writer, heir);
     run_wait(run, 3000);
     clients_write(writer, 0);
 }
