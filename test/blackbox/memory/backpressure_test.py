@@ -161,11 +161,12 @@ def so_they_do_over_a_slow_line_and_when_cut_off(t):
 
 @suite.test
 def so_they_do_on_a_member_that_is_still_copying(t):
-    with Cluster(t, 2, [*NODE, '--cluster-start-wait-ms', 200]) as cluster:
+    with Cluster(t, 2, [*NODE, '--cluster-start-wait-ms', 200, '--save', '3600 1']) as cluster:
+        server = cluster.nodes[1]
+        server.stop(keeps_dir=True)
         cluster.call(2, 'SET', 'old', 1)
-        cluster.lose(1)
         cluster.network.isolate(1)
-        server = cluster.add(1, settles=False)
+        server.start()
         wait_until(lambda: server.conn().call('EXISTS', 'old') == (':', 0), 60, 'it serves without the data')
         check_starved(server, writes()[1], 'without the data')
         cluster.heal()
