@@ -103,7 +103,7 @@ def different_sources_wait_until_a_command_chooses_one(t):
     for s in nodes:
         waits(s, 'It has other outside data')
     true(b'would lack data' in reply(empty, 'CLUSTER', 'CREATE'), 'an empty node founds nothing')
-    equal(reply(first, 'CLUSTER', 'CREATE'), b'OK')
+    wait_for(lambda: reply(first, 'CLUSTER', 'CREATE'), b'OK', 'it has heard that its seeds have loaded')
     wait_size([first, empty], 1)
     waits(second, 'This node is refused')
     true(b'This node is refused' in reply(second, 'CLUSTER', 'CREATE'), 'it founds no second cluster')

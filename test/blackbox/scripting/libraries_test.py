@@ -209,7 +209,7 @@ def members_converge_after_a_split_and_a_restart(t):
         wait_for(lambda: differing([three], **result), [])
         for node in cluster.nodes.values():
             node.kill()
-        alone = t.start(start=False)
+        alone = t.start(['--cluster-node-id', 0], start=False)
         shutil.copytree(os.path.join(three.dir, 'weft-data'), os.path.join(alone.dir, 'weft-data'))
         expect(alone.start(), **result)
 
