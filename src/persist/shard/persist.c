@@ -298,7 +298,7 @@ static enum hold_verdict judge_flush(struct shard *shard, struct session *sessio
     if (atomic_load(&log->error)) return HOLD_FAILS;
     if (!promises) return HOLD_PASSES;
     if (!atomic_load(&log->has_base)) return await_news(shard);
-    if (log_flush(log, epoch.index)) return HOLD_PASSES;
+    if (log_flush(log, shard_io(shard), epoch.index)) return HOLD_PASSES;
     own_state(shard)->wakes_log = true;
     return await_news(shard);
 }

@@ -302,11 +302,11 @@ static bool may_flush(const struct log *log)
 }
 
 /* More than `most_bytes`, and what is spilled, stays in segment.chunks. */
-static void flush(struct log *log, uint64_t most_bytes)
+static void flush(struct log *log, struct io *clock, uint64_t most_bytes)
 {
     if ((!log->segment.chunks.first && !take(log)) || log->spares.last_write_bytes > most_bytes) return;
     const int64_t result = log_file_write_now(log, &log->segment);
-    log->quick_until_us = io_monotonic_us(log->io) < log->now_us + QUICK_US ? log->now_us + TAKE_US : 0;
+    log->quick_until_us = io_monotonic_us(clock) < log->now_us + QUICK_US ? log->now_us + TAKE_US : 0;
     log_tell_size(log);
     if (result < 0)
         log->fault = (struct log_fault){"cannot write the segment", result};
@@ -316,14 +316,14 @@ static void flush(struct log *log, uint64_t most_bytes)
 
 /* A write to the page cache costs a tenth of waking the actor. It can still wait for the disk: when the file
  * system is syncing, or has too many dirty pages. The actor takes that risk, as it does after a pause. */
-bool log_flush(struct log *log, uint64_t epoch)
+bool log_flush(struct log *log, struct io *clock, uint64_t epoch)
 {
     if (io_mutex_try(&log->lock)) {
-        log->now_us = io_monotonic_us(log->io);
+        log->now_us = io_monotonic_us(clock);
         const bool is_disk_idle = !log->segment.then && !log->image.then && !log->trash.file.then;
         const bool has_room = log->segment.bytes < log_segment_bytes(log);
         if (may_flush(log))
-            flush(log, is_disk_idle && has_room && log->now_us < log->quick_until_us ? TAKE_BYTES : 0);
+            flush(log, clock, is_disk_idle && has_room && log->now_us < log->quick_until_us ? TAKE_BYTES : 0);
         io_mutex_unlock(&log->lock);
     }
     if (atomic_load(&log->flushed) >= epoch) return true;
@@ -334,7 +334,7 @@ bool log_flush(struct log *log, uint64_t epoch)
 static void flush_if_asked(struct log *log)
 {
     if (!may_flush(log) || !atomic_exchange(&log->is_flush_asked, false)) return;
-    flush(log, UINT64_MAX);
+    flush(log, log->io, UINT64_MAX);
     if (!report_fault(log)) log->host.changed(log->host.context);
 }
 

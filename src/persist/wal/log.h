@@ -264,8 +264,8 @@ uint64_t log_forget_read(const struct log *log, struct io_file *segment, uint64_
 
 /* ---- for shards ---- */
 /* Writes all operations that have ended, on this thread, if that is unlikely to wait for the disk. False:
- * `flushed` is still below `epoch`, and the actor goes on once it is woken. */
-bool log_flush(struct log *log, uint64_t epoch);
+ * `flushed` is still below `epoch`, and the actor goes on once it is woken. `clock` is this thread's. */
+bool log_flush(struct log *log, struct io *clock, uint64_t epoch);
 /* All that has been changed until now becomes durable soon, if the log is woken: up to the returned epoch. */
 uint64_t log_await(struct log *log);
 /* Asks for an image; `image_done` reaches the returned number when it is written, or has failed. One that

@@ -370,7 +370,7 @@ static void assert_recovers(struct node *node)
 /* As a shard does it. True: it has written by itself. */
 static bool flush(struct node *node, uint64_t epoch)
 {
-    if (log_flush(node->log, epoch)) return true;
+    if (log_flush(node->log, node->log->io, epoch)) return true;
     log_wake(node->log);
     run(node, 1);
     assert_true(atomic_load(&node->log->flushed) >= epoch);
@@ -422,9 +422,9 @@ static void test_a_write_of_a_shard_fails(void **state)
     flush(&node, change(&node));
     io_sim_fault_set(node.world, IO_SIM_DISK_WRITE_ERROR, 1000000);
     const uint64_t epoch = change(&node);
-    assert_false(log_flush(node.log, epoch));
+    assert_false(log_flush(node.log, node.log->io, epoch));
     io_sim_faults_freeze(node.world);
-    assert_false(log_flush(node.log, change(&node)));
+    assert_false(log_flush(node.log, node.log->io, change(&node)));
     log_wake(node.log);
     run(&node, 1000);
     assert_int_equal(atomic_load(&node.log->error), -EIO);
