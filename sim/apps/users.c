@@ -6,7 +6,7 @@
  *  - all nodes have the same users, and the same value of the directive;
  *  - no node admits a password that was revoked, by itself or with its user;
  *  - a new password is admitted by all;
- *  - no node has a deleted lease, nor an entry of one while all members run.
+ *  - no node has a deleted lease, nor any trace of a deleted user that no file names while all members run.
  * At any time, a running node loses a lease only if someone has tried to delete it. */
 #include "sim/nemesis/nemesis.h"
 
@@ -259,12 +259,9 @@ static void check_revoked(struct run *run, const struct process *process)
 }
 
 /* -1: the node has no entry of a lease that does not exist. */
-static int find_remembered_lease(const struct process *process)
+static bool is_only_remembered(const struct process *process, struct slice name)
 {
-    char name[16];
-    for (int i = 0; i < users_of(process->run)->lease_count; i++)
-        if (!has_lease(process, i) && settings_has_user(process->node->shards[0], name_lease(i, name))) return i;
-    return -1;
+    return !acl_find(process->node->acl, name) && settings_remember_user(process->node->shards[0], name);
 }
 
 static bool misses_member(const struct process *process)
@@ -276,14 +273,21 @@ static bool misses_member(const struct process *process)
     return false;
 }
 
-static void check_bounded(struct run *run, const struct process *process)
+static void await_forgetting(struct run *run, const struct process *process, struct slice name)
 {
-    int lease;
-    for (int ms = 0; !misses_member(process) && (lease = find_remembered_lease(process)) >= 0; ms += 20) {
+    for (int ms = 0; !misses_member(process) && is_only_remembered(process, name); ms += 20) {
         if (ms > SPREAD_MS)
-            run_abort(run, ORACLE_LOGIN, "node %d does not forget the deleted lease%d", process->id, lease);
+            run_abort(run, ORACLE_LOGIN, "node %d does not forget the deleted user %s", process->id, name.ptr);
         run_wait(run, 20);
     }
+}
+
+static void check_bounded(struct run *run, const struct process *process)
+{
+    char name[16];
+    await_forgetting(run, process, SLICE("scripted")); /* which only scenarios use */
+    for (int i = 1; i < USERS; i++) await_forgetting(run, process, (struct slice){names[i], strlen(names[i])});
+    for (int i = 0; i < users_of(run)->lease_count; i++) await_forgetting(run, process, name_lease(i, name));
 }
 
 static void at_rest(struct run *run)

@@ -24,6 +24,12 @@ bool settings_are_shared(const struct shard *shard)
     return settings_of(shard) && settings_of(shard)->is_shared;
 }
 
+bool settings_remember_user(const struct shard *shard, struct slice name)
+{
+    return settings_has_user(shard, name) ||
+           settings_find_history(settings_of(shard), settings_user(name)).life;
+}
+
 bool settings_has_user(const struct shard *shard, struct slice name)
 {
     CHECK(shard_index(shard) == 0);

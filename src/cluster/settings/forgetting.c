@@ -164,6 +164,17 @@ static uint64_t find_forgettable_life(const struct settings *settings, const str
     return !setting_exists(&user) && has_birth(&user) && !is_kept ? user.life : 0;
 }
 
+/* A peer may relay a user's history after this node has forgotten the user. Commands always add an entry too,
+ * so only a history with a file's proposals may be without one. */
+static bool is_orphan(const struct settings *settings, const struct script_source *entry)
+{
+    const struct settings_item item = settings_item_of(entry);
+    if (item.kind != SETTINGS_OF_USER || MUTANT(late_history_is_kept)) return false;
+    const struct setting history = settings_find(settings, item);
+    return !settings_find(settings, settings_user(item.name)).life &&
+           !history_newest_ms(&history, FACT_PROPOSED, FACT_KINDS);
+}
+
 static bool drop(struct settings *settings, const struct script_source *entry)
 {
     if (entry && !script_sources_delete(&settings->entries, entry->name, 0)) return false;
@@ -184,7 +195,7 @@ static bool end_round(struct settings *settings)
                                     drop(settings, settings_table_find(&settings->entries, history))))
             return false;
         next = entry->newer;
-        if (covered.changed_ms && !drop(settings, entry)) return false;
+        if ((covered.changed_ms || is_orphan(settings, entry)) && !drop(settings, entry)) return false;
     }
     settings->round_id = 0;
     return true;
@@ -213,7 +224,7 @@ void forgetting_step(struct shard *shard, struct settings *settings)
     const struct script_source *births =
         settings_table_find(&settings->entries, settings_nameless(SETTINGS_BIRTHS));
     const struct script_source *entry = script_sources_after(&settings->entries, settings->scanned_id);
-    while (entry && !find_forgettable_life(settings, entry) &&
+    while (entry && !find_forgettable_life(settings, entry) && !is_orphan(settings, entry) &&
            (entry != births || !buffer_len(&settings->forgotten)))
         entry = entry->newer;
     buffer_free(&settings->round_births);

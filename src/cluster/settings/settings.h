@@ -47,6 +47,7 @@ bool settings_are_ready(const struct shard *shard);  /* the start is over, and c
 bool settings_are_pending(const struct shard *shard);
 /* Has the user been changed on some member? Then this node's files may be outdated. */
 bool settings_has_user(const struct shard *shard, struct slice name);
+bool settings_remember_user(const struct shard *shard, struct slice name); /* by an entry or a history */
 /* Like config_copy(), for what the node's files say. Any shard. */
 void settings_copy_configured(const struct shard *shard, struct config *to);
 
