@@ -527,6 +527,22 @@ static void start_test_copy(struct run *run)
     rival_end(depot);
 }
 
+/* Only the archive knows that the option has acted. */
+static void repeat_on_new_disk(struct run *run)
+{
+    struct depot *depot = run->depot;
+    struct process *process = &run->processes[0];
+    char restore_at[sizeof depot->restore_at];
+    memcpy(restore_at, depot->restore_at, sizeof restore_at);
+    crash(process, 0);
+    wipe(process);
+    memcpy(depot->restore_at, restore_at, sizeof restore_at);
+    for (int i = 0; i < run->client_count; i++) client_cut(&run->clients[i]);
+    await_shipped(run, "after a start on a new disk that repeats restore-at");
+    if (goes_on(run) && process->node->archive->settings.restore_ms)
+        FAIL(run, "restore-at has acted again on a new disk");
+}
+
 void depot_judge(struct run *run)
 {
     struct depot *depot = run->depot;
@@ -549,6 +565,7 @@ void depot_judge(struct run *run)
     crash(process, 0);
     for (int i = 0; i < run->client_count; i++) client_cut(&run->clients[i]);
     await_shipped(run, "after a restart that repeats restore-at");
+    if (goes_on(run)) repeat_on_new_disk(run);
 }
 
 static void lose_all_members(struct run *run)

@@ -326,6 +326,7 @@ static void note_outdated_files(struct node *node, const struct config *config)
 
 static bool load(struct node *node, const struct config *config, char *error, size_t error_len)
 {
+    node->loading.imports = node->archive ? archive_takes_import(node->archive) : config->import_file.len > 0;
     note_outdated_files(node, config);
     if (node->found && node->found->count) {
         warn_of_foreign_files(node, config);
@@ -334,6 +335,7 @@ static bool load(struct node *node, const struct config *config, char *error, si
     struct load_file snapshot = {.path = config->dbfilename.ptr};
     struct io *io = shard_io(node->shards[0]);
     const char *const logs[] = {config->appenddirname.ptr, config->appendfilename.ptr};
+    if (config->import_file.len && !node->loading.imports) return true;
     if (config->import_share.len) return import_share(node, config, error, error_len);
     if (config->import_file.len) return import_begin(node, config->import_file.ptr, error, error_len);
     for (size_t i = 0; i < ARRAY_LEN(logs); i++) {

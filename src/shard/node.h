@@ -214,6 +214,7 @@ struct node_loading {
     /* Nobody knows yet what is to be loaded, and `plan` and `total_bytes` are shard 0's: load_hold(). */
     _Atomic bool is_held;
     bool (*go_on)(struct node *node, const struct config *config, char *error, size_t error_len);
+    bool imports;             /* `import` is set, and the archive has not found it repeated */
     struct bitmap256 skipped; /* partitions whose keys in an RDB file are left out */
     struct load_plan *then;   /* what shard 0 alone goes on with */
     uint64_t rest_at; /* where the snapshot ended in its file, if more follows there; UINT64_MAX: none does */

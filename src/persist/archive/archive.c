@@ -9,6 +9,7 @@
 #include "base/crc.h"
 #include "base/span.h"
 #include "base/moment.h"
+#include "persist/wal/one_start.h"
 #include "base/shares.h"
 #include "io/fiber.h"
 
@@ -235,6 +236,11 @@ void archive_stop(struct archive *archive, bool is_loaded)
     io_wake(archive->io);
 }
 
+bool archive_takes_import(const struct archive *archive)
+{
+    return archive->settings.imports;
+}
+
 bool archive_has_left_changes(const struct archive *archive)
 {
     return atomic_load(&archive->has_left_changes);
@@ -290,7 +296,10 @@ static bool is_time_to_quit(struct archive *a)
 static void watch(struct archive *a)
 {
     a->watched_us = a->now_us;
-    const bool needs_answer = !a->has_data || (import_needs_admission(a) && !a->settings.takes_over);
+    /* On a new disk, only the archive knows whether the import is a repeated one. */
+    const bool may_repeat = a->settings.imports && a->host.has_new_disk;
+    const bool needs_answer =
+        !a->has_data || (a->settings.takes_over ? may_repeat : import_needs_admission(a));
     if (!needs_answer && a->now_us >= a->began_us + START_US) archive_decide(a, ARCHIVE_START_GOES_ON);
     if (a->log) ship_watch(a->sharing.share ? a->sharing.share : a);
     complain(a);
@@ -419,6 +428,10 @@ static bool read_settings(struct archive *a, const struct config *config, char e
         s->restore_ms = a->host.download_ms;
         s->repairs = false;
     }
+    if (s->restore_ms) s->option.value = (uint64_t)s->restore_ms;
+    if (s->imports && a->log)
+        s->option = (struct manifest_option){crc64(0, config->import_file.ptr, config->import_file.len),
+                                             one_start_sample(a->io, config->import_file.ptr)};
     if (s->restore_ms && a->has_data) {
         snprintf(error, ARCHIVE_SENTENCE_MAX,
                  "restore-at requires a node without data. Move %.500s away, or start without restore-at",

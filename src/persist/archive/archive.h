@@ -82,6 +82,7 @@ struct archive_host {
     void (*end_state)(void *context, const struct outline_sum *sum);
     int64_t download_ms;
     uint64_t maxmemory_bytes; /* if there is no WAL to tell */
+    bool has_new_disk;        /* the data directory has no data, whatever is being imported */
 };
 
 struct archive;
@@ -119,6 +120,8 @@ struct restored_files *archive_restored_files(struct archive *archive);
 /* After the decision, for a member: the nodes that restore other parts of the data, and that it has to wait
  * for. */
 uint64_t archive_restorers(const struct archive *archive);
+/* Once the start is decided. False also if `import` has acted on the archive already, and is ignored. */
+bool archive_takes_import(const struct archive *archive);
 /* A7: may a peer drop data that this node had by that epoch of its WAL? */
 bool archive_has_secured(const struct archive *archive, uint64_t epoch, bool has_factor);
 /* The log has changed something that it shows. */

@@ -128,6 +128,7 @@ struct archive {
         int64_t restore_ms; /* 0: the newest state */
         unsigned keep_images;
         uint64_t image_after, backlog_bytes, object_bytes, url_sum;
+        struct manifest_option option; /* `import` or `restore-at` */
         bool is_read_only, takes_over, repairs, imports;
     } settings;
     bool has_data;

@@ -322,6 +322,37 @@ static bool lead_is_deserted(struct archive *a, bool *deserted)
     return true;
 }
 
+/* ---- options for one start ---- */
+
+/* The next claim makes this node's option, or else the one before it, that of the writer's data. */
+static void propose_option(struct archive *a)
+{
+    a->stored.options.pending = a->settings.option.value ? a->settings.option : a->stored.options.acted;
+}
+
+/* A new disk has no record of the options that have acted (wal/one_start.h), so the archive's counts. */
+static bool skip_repeated_option(struct archive *a)
+{
+    const struct manifest_option *own = &a->settings.option;
+    const struct manifest_option *acted = &a->stored.options.acted;
+    if (!own->value || !a->host.has_new_disk || a->settings.is_read_only) return true;
+    if (!lead_look(a)) return false;
+    const bool has_same_files = own->files && own->files == acted->files;
+    if (own->value != acted->value && !has_same_files) return true;
+    if (own->files && !has_same_files)
+        return archive_fail(a, "the file of `import` has changed since it replaced the archive's data. "
+                               "Remove the option to restore the newest state, or rename the file");
+    if (archive_start(a) != ARCHIVE_START_WAITS || MUTANT(new_disk_repeats_option)) return true;
+    archive_say(a, CONFIG_LOG_WARNING,
+                "Ignoring `%s`, which has already acted on the archive. To go back to that state again, use "
+                "`weft-admin restore`",
+                a->settings.imports ? "import" : "restore-at");
+    a->settings.option = (struct manifest_option){};
+    a->settings.restore_ms = 0;
+    a->has_data = a->settings.imports = a->settings.takes_over = false;
+    return true;
+}
+
 /* ---- a node that is alone ---- */
 
 #define IMPORT_NEEDS_TAKE_OVER                                                                               \
@@ -371,6 +402,7 @@ static bool take_with_data(struct archive *a)
         if (!lead_look(a) || !may_write(a)) return false;
         archive_decide(a, ARCHIVE_START_GOES_ON);
         if (!await_lease(a) || !may_write(a)) return false;
+        if (a->settings.imports) propose_option(a);
         if (lead_claim(a, false)) return true;
     } while (a->report.state == ARCHIVE_FENCED);
     return false;
@@ -428,6 +460,7 @@ static bool fill_folder(struct archive *a)
         if (!has_nothing(a) && !restore_choose(a)) return false;
         a->timeline = a->settings.restore_ms ? timeline_make(a->settings.restore_ms, a->stored.head.chain)
                                              : a->stored.cluster.timeline;
+        propose_option(a);
         const uint64_t source = has_nothing(a) ? 0 : manifest_image_generation(restore_choose(a));
         if (source && is_member && !a->settings.is_read_only) {
             if (regroup_propose(a, source)) return regroup_join(a, ARCHIVE_START_JOINS);
@@ -454,12 +487,13 @@ static bool take_for_import(struct archive *a)
 {
     do {
         if (!lead_look(a) || !generation_settle(a)) return false;
-        if (!a->stored.head.image_count) return true;
-        if (!a->settings.takes_over) return archive_fail(a, IMPORT_NEEDS_TAKE_OVER);
+        if (!a->settings.takes_over)
+            return !a->stored.head.image_count || archive_fail(a, IMPORT_NEEDS_TAKE_OVER);
+        propose_option(a);
         a->timeline = timeline_draw(a->ticket, 0);
         a->stored.generation = (struct manifest_generation){}; /* or they would restore their shares */
         if (!lead_claim(a, false)) continue;
-        member_warn_of_replacement(a, 0);
+        if (a->stored.head.image_count) member_warn_of_replacement(a, 0);
         return true;
     } while (a->report.state == ARCHIVE_FENCED);
     return false;
@@ -475,6 +509,9 @@ bool lead_run(struct archive *a)
     uint64_t url_sum;
     word_file_load(a->io, a->folder, WORD_FILE_ARCHIVE, &url_sum);
     a->is_expected = url_sum == a->settings.url_sum && !a->settings.takes_over && !a->settings.is_read_only;
+    if (!skip_repeated_option(a)) return false;
+    if (a->settings.imports && a->settings.takes_over && !a->settings.option.files)
+        return archive_fail(a, "the file of `import` cannot be read, so the archive stays as it is");
     if (!a->has_data && !fill_folder(a)) return false;
     if (import_needs_admission(a) && !take_for_import(a)) return false;
     if (a->settings.is_read_only || a->host.standing) archive_decide(a, ARCHIVE_START_GOES_ON);

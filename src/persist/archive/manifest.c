@@ -11,7 +11,7 @@
 #define MAGIC 0x72616677u /* "wfar" */
 
 /* The numbers of the parts of chain 0. */
-enum { PART_CLUSTER, PART_SHARES };
+enum { PART_CLUSTER, PART_SHARES, PART_OPTIONS };
 #define SHARES_BYTES (sizeof(struct manifest_generation) + sizeof(struct manifest_share))
 
 _Static_assert(sizeof(struct manifest_envelope) == 16 && sizeof(struct manifest_part) == 48 &&
@@ -140,15 +140,19 @@ static uint32_t cluster_bytes(const struct manifest *manifest)
     return (uint32_t)(sizeof manifest->cluster + manifest->coverage.count * sizeof(struct coverage_entry));
 }
 
+/* Writes the header of a part of chain 0. Returns where its data goes. */
+static uint8_t *begin_special(uint8_t *at, uint64_t number, uint32_t bytes)
+{
+    const struct manifest_part part = {.number = number, .bytes = bytes, .packed = bytes};
+    return mempcpy(at, &part, sizeof part);
+}
+
 static void write_cluster(const struct manifest *manifest, uint8_t *at)
 {
     const uint32_t bytes = cluster_bytes(manifest);
-    const struct manifest_part part = {.bytes = bytes, .packed = bytes};
     if (!bytes) return;
-    memcpy(at, &part, sizeof part);
-    memcpy(at + sizeof part, &manifest->cluster, sizeof manifest->cluster);
-    memcpy(at + sizeof part + sizeof manifest->cluster, manifest->coverage.entries,
-           bytes - sizeof manifest->cluster);
+    at = mempcpy(begin_special(at, PART_CLUSTER, bytes), &manifest->cluster, sizeof manifest->cluster);
+    memcpy(at, manifest->coverage.entries, bytes - sizeof manifest->cluster);
 }
 
 /* Of the part that speaks of shares, with its header. 0: it is left out. */
@@ -161,11 +165,24 @@ static size_t shares_bytes(const struct manifest *manifest)
 
 static void write_shares(const struct manifest *manifest, uint8_t *at)
 {
-    const struct manifest_part part = {.number = PART_SHARES, .bytes = SHARES_BYTES, .packed = SHARES_BYTES};
     if (!shares_bytes(manifest)) return;
-    memcpy(at, &part, sizeof part);
-    memcpy(at + sizeof part, &manifest->generation, sizeof manifest->generation);
-    memcpy(at + sizeof part + sizeof manifest->generation, &manifest->share, sizeof manifest->share);
+    at = begin_special(at, PART_SHARES, SHARES_BYTES);
+    memcpy(mempcpy(at, &manifest->generation, sizeof manifest->generation), &manifest->share,
+           sizeof manifest->share);
+}
+
+/* With its header. 0: it is left out. */
+static size_t options_bytes(const struct manifest *manifest)
+{
+    const struct manifest_options *options = &manifest->options;
+    return options->acted.value || options->pending.value ? sizeof(struct manifest_part) + sizeof *options
+                                                          : 0;
+}
+
+static void write_options(const struct manifest *manifest, uint8_t *at)
+{
+    const uint32_t bytes = sizeof manifest->options;
+    if (options_bytes(manifest)) memcpy(begin_special(at, PART_OPTIONS, bytes), &manifest->options, bytes);
 }
 
 /* Takes the part of chain 0 with this number off `parts`. False: it is not there, and `data` is empty. */
@@ -203,7 +220,8 @@ size_t manifest_bytes(const struct manifest *manifest)
     const struct manifest_head *head = &manifest->head;
     const size_t cluster = cluster_bytes(manifest);
     return sizeof(struct manifest_envelope) + sizeof *head + images_bytes(head) + spans_bytes(head) +
-           shares_bytes(manifest) + (cluster ? sizeof(struct manifest_part) + cluster : 0);
+           shares_bytes(manifest) + (cluster ? sizeof(struct manifest_part) + cluster : 0) +
+           options_bytes(manifest);
 }
 
 void manifest_write(const struct manifest *manifest, uint8_t *object)
@@ -216,6 +234,7 @@ void manifest_write(const struct manifest *manifest, uint8_t *object)
     at += sizeof *head + images_bytes(head) + spans_bytes(head);
     write_shares(manifest, at);
     write_cluster(manifest, at + shares_bytes(manifest));
+    write_options(manifest, object + manifest_bytes(manifest) - options_bytes(manifest));
 }
 
 bool manifest_read(struct slice *body, struct manifest *manifest)
@@ -225,16 +244,19 @@ bool manifest_read(struct slice *body, struct manifest *manifest)
         head.span_count > MANIFEST_SPANS_MAX || (head.packs && !head.span_count) ||
         body->len < images_bytes(&head) + spans_bytes(&head))
         return false;
-    struct slice tables = *body, shares, cluster;
+    struct slice tables = *body, shares, cluster, options;
     take(body, NULL, images_bytes(&head) + spans_bytes(&head));
     if (take_special(body, PART_SHARES, &shares) && shares.len != SHARES_BYTES) return false;
     if (!take_cluster(body, &cluster)) return false;
+    if (take_special(body, PART_OPTIONS, &options) && options.len != sizeof manifest->options) return false;
     if (!manifest) return true;
     manifest->head = head;
     take(&tables, manifest->images, images_bytes(&head));
     take(&tables, manifest->spans, spans_bytes(&head));
     manifest_forget_cluster(manifest);
     manifest->share = (struct manifest_share){0};
+    manifest->options = (struct manifest_options){};
+    take(&options, &manifest->options, sizeof manifest->options);
     take(&shares, &manifest->generation, sizeof manifest->generation);
     take(&shares, &manifest->share, sizeof manifest->share);
     if (!take(&cluster, &manifest->cluster, sizeof manifest->cluster)) return true;
@@ -251,6 +273,7 @@ void manifest_copy(struct manifest *to, const struct manifest *from)
     to->cluster = from->cluster;
     to->generation = from->generation;
     to->share = from->share;
+    to->options = from->options;
     coverage_copy(&to->coverage, &from->coverage);
 }
 
@@ -281,6 +304,7 @@ void manifest_complete_generation(struct manifest *manifest, int64_t from_ms)
                                 .from_ms = from_ms};
     manifest_retain(manifest, MANIFEST_IMAGES_MAX - 1);
     manifest->cluster.timeline = manifest->cluster.writer_timeline;
+    manifest->options.acted = manifest->options.pending;
     manifest->cluster.has_coverage = 0;
     manifest->coverage.count = 0;
 }

@@ -13,6 +13,9 @@
  * A cluster's manifests have one more part before the others: struct manifest_cluster and the coverage's
  * entries, not compressed. Its chain is 0, so release 0.1.0 passes over it.
  *
+ * After that part comes one with the number 2 if `import` or `restore-at` has acted on the archive. Releases
+ * before 0.6.0 pass over it.
+ *
  * A cluster with a replication factor has no node with all the data. Each member then writes a *share*, which
  * is an archive of its own under a prefix, and the shares of one *generation* belong together:
  *
@@ -151,6 +154,18 @@ struct manifest_share {
     int64_t born_ms;       /* the time of its first snapshot; 0: there is none */
 };
 
+/* A use of `import` or `restore-at` (wal/one_start.h), as checksums of its value and of the files that it
+ * names. All zeros: there is none. */
+struct manifest_option {
+    uint64_t value, files;
+};
+
+/* The archive outlives data directories, so it too records the option that has replaced the data. */
+struct manifest_options {
+    struct manifest_option acted;   /* the last one from which the newest state descends */
+    struct manifest_option pending; /* the same for the writer's data, which may not be that state yet */
+};
+
 struct manifest {
     uint64_t number; /* 0: there is none */
     struct manifest_head head;
@@ -159,6 +174,7 @@ struct manifest {
     struct manifest_cluster cluster;
     struct manifest_generation generation;
     struct manifest_share share;
+    struct manifest_options options;
     struct coverage coverage; /* no less than the newest state that can be restored */
 };
 

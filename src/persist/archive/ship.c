@@ -316,6 +316,7 @@ static bool commit(struct archive *a)
         atomic_store(&a->sharing.has_generation, false);
         if (a != a->root && !next->share.born_ms) next->share.born_ms = upload->image.from_ms;
     }
+    if (archive_follows(a) && manifest_is_based(next)) next->options.acted = next->options.pending;
     update_coverage(a);
     retain(a);
     /* What a damage has left of the recent parts must not pass for the whole of their chain. */
@@ -323,6 +324,7 @@ static bool commit(struct archive *a)
         return false;
     bool is_news = has_image || memcmp(&next->head, &a->stored.head, sizeof next->head) != 0 ||
                    memcmp(&next->generation, &a->stored.generation, sizeof next->generation) != 0 ||
+                   memcmp(&next->options, &a->stored.options, sizeof next->options) != 0 ||
                    memcmp(&next->share, &a->stored.share, sizeof next->share) != 0;
     if (!(is_news ? lead_commit(a) : lead_keep(a))) return false;
     if (a->chain == CHAIN_FOLLOWS && next->head.end.segment) keep_from(a, next->head.end.segment);

@@ -255,7 +255,7 @@ static void fail(struct loader *l, const char *why)
 static void count_import(const struct loader *l)
 {
     struct shard *shard = l->shard;
-    if (!shard_config(shard)->import_file.len || !shard_node(shard)->log) return;
+    if (!shard_node(shard)->loading.imports || !shard_node(shard)->log) return;
     uint64_t changes = atomic_load(&shard_node(shard)->loading.keys) + l->changes;
     shard_env(shard)->stats.dirty += changes ? changes : 1;
     persist_count_changes(shard);

@@ -52,7 +52,7 @@ struct persist_shard {
     bool holds_replies;               /* some are held back now */
     bool saves, saves_soon;           /* it writes a snapshot, and goes on at once, or in a moment */
     bool ends_loaded_run;             /* persist_may_end_load() has asked the WAL to rest */
-    bool is_held;                     /* persist_is_held() */
+    bool is_held;                     /* see persist_release() */
     bool wakes_log;                   /* at the end of the iteration */
     bool awaits_log, awaits_log_anew; /* clients wait: WAITAOF, SAVE, SHUTDOWN */
 };
@@ -567,11 +567,6 @@ static bool hold_wal(struct shard *shard)
     return !log || log_rests(log);
 }
 
-bool persist_is_held(const struct shard *shard)
-{
-    return own_state(shard)->is_held;
-}
-
 void persist_release(struct shard *shard)
 {
     if (!own_state(shard)->is_held) return;
@@ -856,7 +851,8 @@ static bool open_archive(struct node *node, const struct config *config, persist
                                       .say = say,
                                       .decided = decided,
                                       .restored_more = restored_more,
-                                      .standing = config->cluster_node_id ? standing : NULL};
+                                      .standing = config->cluster_node_id ? standing : NULL,
+                                      .has_new_disk = !node->found->count && !node->found->is_replaced};
     bool has_data = node->found->count || config->import_file.len;
     int error = 0;
     snprintf(reason, LOG_REASON_MAX, "Cannot start the archive: out of memory or file descriptors");
@@ -905,7 +901,9 @@ static bool find_data(struct node *node, const struct config *config, struct io 
         return false;
     }
     if (config->import_file.len) { /* in place of what is here, which stays until there is an image */
+        const bool has_data = found->count || !is_sound;
         log_found_free(found);
+        found->is_replaced = has_data;
         found->place.bytes = 0;
         found->has_orphans = false;
         return is_sound || found->trouble != LOG_UNLISTED;

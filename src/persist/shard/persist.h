@@ -50,7 +50,7 @@ uint32_t persist_configure(struct node *node, const struct config *config, bool 
 bool persist_prepare_move(struct shard *shard, const struct config *next, char reason[CONFIG_ERROR_MAX]);
 /* Each shard, when it has read all files. A node alone cannot continue a cluster member's WAL, so it ends
  * that run first, as does a node that has evicted keys meanwhile; writes then wait for the first snapshot of
- * the next. A member cannot continue a run without dots: persist_is_held(). False: ask again soon. */
+ * the next. A member cannot continue a run without dots: persist_release(). False: ask again soon. */
 bool persist_may_end_load(struct shard *shard);
 /* Once for each shard, when its share is loaded and before the node serves: persist_set_aside.c. */
 void persist_loaded(struct shard *shard);
@@ -61,10 +61,9 @@ void persist_look(struct shard *shard); /* at the start of each iteration, and w
 bool persist_follows(const struct shard *shard); /* do its changes go to the WAL? */
 /* log_rest(), for a full sync. When that ends, call this before clients may write again. */
 void persist_rest(struct shard *shard, bool rests);
-/* Shard 0 of a cluster member whose data has no dots: the WAL rests from the end of loading until
- * persist_release(). */
-bool persist_is_held(const struct shard *shard);
-void persist_release(struct shard *shard); /* does nothing unless it is held */
+/* On shard 0 of a member whose data has no dots, the WAL rests from the end of loading until this call.
+ * Otherwise it does nothing. */
+void persist_release(struct shard *shard);
 
 /* ---- persist_commands.c ---- */
 /* Any shard: the node shall stop, after a snapshot if `flags` (enum config_shutdown) or the settings call for

@@ -60,8 +60,7 @@ static uint64_t sample_path(struct io *io, const char *path, uint64_t sum)
     return sum;
 }
 
-/* `paths` has newlines between them. 0: one cannot be read. */
-static uint64_t sample_paths(struct io *io, const char *paths)
+uint64_t one_start_sample(struct io *io, const char *paths)
 {
     char path[LOG_PATH_MAX / 2];
     uint64_t sum = 0;
@@ -95,7 +94,7 @@ static struct use describe(const struct one_start_host *host, const struct confi
     struct config_text value;
     CHECK(config_get_one(config, config_slice(option->name), &value));
     struct use use = {find_newest_snapshot(host), crc64(0, value.ptr, value.len), 0};
-    if (option->names_files) use.files = sample_paths(host->io, value.ptr);
+    if (option->names_files) use.files = one_start_sample(host->io, value.ptr);
     config_text_free(&value);
     return use;
 }

@@ -5,7 +5,9 @@
  * gets its name, so one rename makes both the option's data and its record valid. Until then the directory is
  * unchanged, and the option acts again.
  *
- * Both functions block on the disk. Tests: test/blackbox/persistence/data_directory_test.py, the
+ * The archive keeps a record of its own, for nodes with a new disk (archive/lead.c).
+ *
+ * These functions block on the disk. Tests: test/blackbox/persistence/data_directory_test.py, the
  * simulator. */
 #ifndef WEFT_PERSIST_WAL_ONE_START_H
 #define WEFT_PERSIST_WAL_ONE_START_H
@@ -27,6 +29,9 @@ struct one_start_host {
  * `reason`. */
 [[nodiscard]] bool one_start_apply(const struct one_start_host *host, struct config *config,
                                    char record[LOG_OPTIONS_MAX], char reason[LOG_REASON_MAX]);
+/* A checksum that stands for the files of an `import`, with newlines between their paths. 0: one cannot be
+ * read. */
+uint64_t one_start_sample(struct io *io, const char *paths);
 /* Any thread. Writes only if the file differs, and never for an empty record. Returns 0 or -errno. */
 [[nodiscard]] int one_start_store(struct io *io, const char *folder, const char *record);
 

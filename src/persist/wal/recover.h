@@ -42,6 +42,7 @@ struct log_found {
     enum log_trouble trouble;
     bool has_orphans;   /* no snapshot, but segments with changes (orphans.h) */
     bool is_share;      /* what was loaded, perhaps an RDB file, is only a share of a cluster's keys */
+    bool is_replaced;   /* it has data, which `import` replaces */
     bool has_tickets;   /* the folder has LOG_TICKETS */
     uint64_t cut_bytes; /* of a torn tail, or behind a damage that is repaired, */
     size_t dropped;     /* and so many segments behind that */

@@ -156,11 +156,11 @@ def an_import_needs_a_take_over_only_for_the_archive_of_another_directory(t):
     node, other = Directory(t), Directory(t)
     url = 'file://' + node.directory('archive')
     node.play('wal --archive-url %s; +a; SHUTDOWN' % url)
+    has(other.run_to_end(1, '--archive-url', url, '--import', node.backup()), '--archive-take-over yes')
     equal(node.play('wal --archive-url %s --import %s; SAVE' % (url, node.backup())).keys(), 'x')
     node.play('SHUTDOWN').remove('*.log')
-    for refused in (other, node):
-        refused.run_to_end(1, '--port', '0')    # a start without the option
-        has(refused.run_to_end(1, '--archive-url', url, '--import', node.backup()), '--archive-take-over yes')
+    node.run_to_end(1, '--port', '0')    # a start without the option
+    has(node.run_to_end(1, '--archive-url', url, '--import', node.backup()), '--archive-take-over yes')
     equal(node.play('wal --archive-url %s --import %s --archive-take-over yes' % (url, node.backup())).keys(), 'x')
 
 

@@ -12,6 +12,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'released'))
 import last_release  # noqa: E402
 import loads  # noqa: E402
+from archives import Bucket, shipped  # noqa: E402
 from cluster import Cluster, at_once, config_file, start_member  # noqa: E402
 from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 from keyspace import read_keyspace  # noqa: E402
@@ -289,6 +290,18 @@ def the_last_release_opens_a_single_node_while_info_says_yes(t):
     expect_obstacle(s, 'none')
     replace(s, released_server(LAST))
     wait_for(lambda: contents(s), expected)
+
+
+@suite.test
+def the_last_release_goes_on_with_an_archive_that_records_an_import(t):
+    bucket, source = Bucket(t, '--durable'), t.start(start=False)
+    path = pathlib.Path(source.dir, 'backup.rdb')
+    path.write_bytes(loads.rdb_file(loads.rdb_strings(3)))
+    for count, binary in enumerate((t.options.server, released_server(LAST), t.options.server), 1):
+        s = bucket.node(*['--import', path] * (count == 1), binary=binary)
+        equal([call(s, 'INCR', 'starts'), call(s, 'DBSIZE')], [count, 4])
+        shipped(s)
+        s.stop()
 
 
 @suite.test

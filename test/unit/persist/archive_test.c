@@ -199,13 +199,15 @@ static void a_generation_is_kept_like_a_snapshot_and_needs_version_2(void **stat
     struct manifest *m = make_manifest(), *again = calloc(1, sizeof *again);
     struct share_id share;
     char name[BUCKET_NAME_MAX];
-    uint8_t object[1400];
+    uint8_t object[1500];
     assert_int_equal(manifest_version(m), MANIFEST_VERSION_PLAIN);
     m->generation = (struct manifest_generation){.id = 40, .members = 6, .restorers = 2};
     m->cluster.writer_timeline = 9;
+    m->options.pending = (struct manifest_option){7, 8};
     assert_true(manifest_needs_generation(m, 40) && !manifest_is_generation_complete(m));
     manifest_complete_generation(m, 5000);
     assert_true(manifest_is_generation_complete(m) && m->cluster.timeline == 9);
+    assert_int_equal(m->options.acted.files, 8);
 
     const size_t len = manifest_bytes(m);
     manifest_write(m, object);

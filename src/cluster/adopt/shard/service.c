@@ -79,7 +79,7 @@ static bool has_outside_data(const struct shard *shard)
 {
     const struct node *node = shard_node(shard);
     if (atomic_load(&node->loading.has_dots)) return !adoption_of(shard)->has_history && has_keys(node);
-    return has_keys(node) || node->functions.sources.live.count || shard_config(shard)->import_file.len;
+    return has_keys(node) || node->functions.sources.live.count || node->loading.imports;
 }
 
 static void end_loading(struct shard *shard)
