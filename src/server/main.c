@@ -61,18 +61,22 @@ static void host_io_destroy(void *context, struct io *io)
     io_destroy(io);
 }
 
+static bool start_thread(struct io_thread **thread, const char *name, void (*run)(void *), void *argument)
+{
+    int error;
+    *thread = io_thread_start(name, run, argument, &error);
+    if (!*thread)
+        server_log(CONFIG_LOG_WARNING, "Cannot start the thread %s: %s (see `ulimit -u`)", name,
+                   strerror(-error));
+    return *thread != NULL;
+}
+
 static bool host_start(void *context, struct shard *shard)
 {
     struct server *server = context;
     char name[16];
-    int error;
     snprintf(name, sizeof name, "shard-%u", shard_index(shard));
-    struct io_thread **thread = &server->threads[shard_index(shard)];
-    *thread = io_thread_start(name, shard_run, shard, &error);
-    if (!*thread)
-        server_log(CONFIG_LOG_WARNING, "Cannot start the thread of shard %u: %s (see `ulimit -u`)",
-                   shard_index(shard), strerror(-error));
-    return *thread != NULL;
+    return start_thread(&server->threads[shard_index(shard)], name, shard_run, shard);
 }
 
 static void host_join(void *context, struct shard *shard)
@@ -85,10 +89,7 @@ static void host_join(void *context, struct shard *shard)
 static bool host_log_start(void *context, struct log *log)
 {
     struct server *server = context;
-    int error;
-    server->log = io_thread_start("log", log_run, log, &error);
-    if (!server->log) server_log(CONFIG_LOG_WARNING, "Cannot start the WAL thread: %s", strerror(-error));
-    return server->log != NULL;
+    return start_thread(&server->log, "log", log_run, log);
 }
 
 static void host_log_join(void *context, struct log *log)
@@ -103,11 +104,7 @@ static void host_log_join(void *context, struct log *log)
 static bool host_cluster_start(void *context, struct cluster *cluster)
 {
     struct server *server = context;
-    int error;
-    server->cluster = io_thread_start("cluster", cluster_run, cluster, &error);
-    if (!server->cluster)
-        server_log(CONFIG_LOG_WARNING, "Cannot start the cluster thread: %s", strerror(-error));
-    return server->cluster != NULL;
+    return start_thread(&server->cluster, "cluster", cluster_run, cluster);
 }
 
 static void host_cluster_join(void *context, struct cluster *cluster)
@@ -120,11 +117,7 @@ static void host_cluster_join(void *context, struct cluster *cluster)
 static bool host_archive_start(void *context, struct archive *archive)
 {
     struct server *server = context;
-    int error;
-    server->archive = io_thread_start("archive", archive_run, archive, &error);
-    if (!server->archive)
-        server_log(CONFIG_LOG_WARNING, "Cannot start the archive thread: %s", strerror(-error));
-    return server->archive != NULL;
+    return start_thread(&server->archive, "archive", archive_run, archive);
 }
 
 static void host_archive_join(void *context, struct archive *archive)
@@ -137,9 +130,7 @@ static void host_archive_join(void *context, struct archive *archive)
 static bool host_telemetry_start(void *context, struct telemetry *telemetry)
 {
     struct server *server = context;
-    int error;
-    server->telemetry = io_thread_start("telemetry", telemetry_run, telemetry, &error);
-    return server->telemetry != NULL;
+    return start_thread(&server->telemetry, "telemetry", telemetry_run, telemetry);
 }
 
 static void host_telemetry_join(void *context, struct telemetry *telemetry)
@@ -448,6 +439,7 @@ static int run(const struct config_arguments *arguments, char *const *environmen
         return 1;
     }
     server_log_start(first);
+    if (!server_log_start_thread()) return 1;
     struct node_host host = {.context = &server,
                              .measures_load = true,
                              .io_create = host_io_create,
@@ -492,6 +484,7 @@ static int run(const struct config_arguments *arguments, char *const *environmen
     io_memory_helper_stop();
     server_leave(&server.process, first);
     if (status == 0) server_log(CONFIG_LOG_WARNING, "weft is now ready to exit, bye bye...");
+    if (!server_log_drain()) return status;
     io_destroy(first);
     io_world_destroy(server.world);
     io_destroy(io);

@@ -20,12 +20,15 @@
 #include "server/line.h"
 #include "base/shares.h"
 #include "io/heap.h"
+#include "io/writer.h"
 
 #define PATH_LEN_MAX 4096
 #define SENTENCE_MAX 2000
+#define DRAIN_US     2000000
 
 static struct {
     struct io *io;
+    struct io_writer *writer;    /* NULL: each caller writes its own lines */
     char path[2 * PATH_LEN_MAX]; /* absolute; "": stdout */
     _Atomic int level;           /* enum config_log; CONFIG SET changes it */
     _Atomic int format;          /* enum config_log_format; the same */
@@ -91,6 +94,33 @@ static bool tell_lost(int64_t lost)
     return append(line, 1 + write_line(CONFIG_LOG_WARNING, sentence, line + 1)) == 0;
 }
 
+static void lose_lines(int64_t count, int error)
+{
+    if (error) atomic_store(&the_log.reason, error);
+    atomic_fetch_add(&the_log.lost, count);
+}
+
+static void emit(const char *line, size_t len)
+{
+    const int64_t lost = atomic_exchange(&the_log.lost, 0);
+    if (lost && !tell_lost(lost)) return lose_lines(lost + 1, 0);
+    const int error = append(line, len);
+    if (error) lose_lines(1, error);
+}
+
+bool server_log_start_thread(void)
+{
+    int error = 0;
+    the_log.writer = io_writer_start("server-log", emit, &error);
+    if (error) server_log(CONFIG_LOG_WARNING, "Cannot start the server log's thread: %s", strerror(-error));
+    return !error;
+}
+
+bool server_log_drain(void)
+{
+    return io_writer_drain(the_log.writer, DRAIN_US);
+}
+
 void server_log(enum config_log level, const char *format, ...)
 {
     if ((int)level < the_log.level || level >= CONFIG_LOG_NOTHING) return;
@@ -101,15 +131,10 @@ void server_log(enum config_log level, const char *format, ...)
     va_end(args);
     forward(level, sentence);
     size_t len = write_line(level, sentence, line);
-    int64_t lost = atomic_exchange(&the_log.lost, 0);
-    if (lost && !tell_lost(lost)) {
-        atomic_fetch_add(&the_log.lost, lost + 1);
-        return;
-    }
-    int error = append(line, len);
-    if (error == 0) return;
-    atomic_store(&the_log.reason, error);
-    atomic_fetch_add(&the_log.lost, 1);
+    if (!the_log.writer)
+        emit(line, len);
+    else if (!io_writer_put(the_log.writer, line, len))
+        lose_lines(1, -ENOBUFS);
 }
 
 static void log_start_lines(const struct config *config, const struct config_arguments *arguments)

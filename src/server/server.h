@@ -14,6 +14,10 @@ void server_log_identify(const struct config *config, char *const *environment);
 /* Lines are handed in there, too (base/span.h); NULL: no longer. While no other thread logs. */
 struct spans;
 void server_log_forward(struct spans *spans);
+/* From now on a thread writes the lines (io/writer.h). After server_enter. False after saying why. */
+bool server_log_start_thread(void);
+/* At the end. False: that thread hangs, and may still use the `io`. */
+bool server_log_drain(void);
 void server_log(enum config_log level, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
 /* Makes the path of the configuration file absolute: before `dir` takes effect. */

@@ -5,6 +5,7 @@
 
 #include <dlfcn.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/uio.h>
@@ -16,6 +17,16 @@ ssize_t pwritev(int fd, const struct iovec *slices, int count, off_t offset)
     if (!next) *(void **)&next = dlsym(RTLD_NEXT, "pwritev");
     ssize_t n = next(fd, slices, count, offset);
     return n > 0 && disk_wrote(fd, offset, offset + n) < 0 ? -1 : n;
+}
+
+/* The server log's lines. */
+ssize_t write(int fd, const void *data, size_t len)
+{
+    static ssize_t (*next)(int, const void *, size_t);
+    if (!next) *(void **)&next = dlsym(RTLD_NEXT, "write");
+    const ssize_t n = next(fd, data, len);
+    const off_t end = n > 0 && fcntl(fd, F_GETFL) & O_APPEND ? lseek(fd, 0, SEEK_CUR) : -1;
+    return end > 0 && disk_wrote(fd, end - n, end) < 0 ? -1 : n;
 }
 
 /* Disk.suffering() makes these. */

@@ -3,6 +3,7 @@
 import hashlib
 import os
 import pathlib
+import re
 import select
 import signal
 import sys
@@ -41,6 +42,23 @@ def a_member_takes_writes_and_settings_and_stores_them_later(t):
                 wait_until(lambda: cluster.call(1, 'GET', 'step') == b'%d' % step, 60, 'node 1 has the write')
             equal(disk.holds(b'latecomer', synced=True), False)
         wait_until(lambda: disk.holds(b'latecomer', synced=True), 60, 'the user is stored')
+
+
+@suite.test
+def a_server_log_that_hangs_holds_up_no_shard(t):
+    disk = Disk('preload')
+    path = pathlib.Path(disk.path, 'server.log')
+    s = t.start(['--logfile', path, '--save', '', *disk.args], env=disk.env, start=False)
+    s.launch()
+    wait_until(lambda: path.exists() and b'Ready to accept' in path.read_bytes(), 60, 'it serves')
+    with disk.stalled():
+        replies = s.conn().pipeline([('DEBUG', 'LOG', '%d %s' % (i, 'x' * 300)) for i in range(9000)])
+        equal(set(replies), {('+', b'OK')})
+    wait_until(lambda: s.conn()('DEBUG', 'LOG', 'last') and b'LOG: last' in path.read_bytes(), 60, 'the log goes on')
+    numbers = [int(number) for number in re.findall(rb'DEBUG LOG: (\d+) ', path.read_bytes())]
+    true(2000 < len(numbers) < 9000, 'the queue has a bound: %d' % len(numbers))
+    equal(numbers, list(range(len(numbers))))
+    true(b'log lines could not be written to this log' in path.read_bytes(), 'it counts the others')
 
 
 def check_answers_while_it_stages(disk, server, begin):
