@@ -97,7 +97,7 @@ static void add_for_apps(struct options *options, const struct process *process)
     add(options, "--http-port %d --cluster-enabled %s --cluster-grace-ms %d", RUN_HTTP_PORT, yes_if(s->slots),
         s->grace_ms);
     if (process->run->plan.logs[process->index] == PLAN_KEEPS_NOTHING) add(options, "--save -");
-    if (s->factor) add(options, "--cluster-replication-factor %d", s->factor);
+    if (s->factor && !roles_omit_values(process)) add(options, "--cluster-replication-factor %d", s->factor);
     if (s->events) add(options, "--notify-keyspace-events E$");
     if (s->reads == READS_REPLICAS) add(options, "--cluster-replica-reads yes");
     if (s->backups == BACKUPS_SAVE_RDB) add(options, "--save-rdb yes");
@@ -110,7 +110,7 @@ static void add_for_apps(struct options *options, const struct process *process)
     if (s->zones) add(options, "--cluster-zone z%d", process->id % s->zones);
     if (s->sites && !s->site_names && has_role) add(options, "--cluster-site s%d", process->id % s->sites);
     if (s->sites && s->site_names && !s->zones) add(options, "--cluster-zone z%d", process->id % s->sites);
-    if (s->home && !roles_imply_patterns(process->run) &&
+    if (s->home && !roles_imply_patterns(process->run) && !roles_omit_values(process) &&
         (!s->patterns || (s->patterns == PATTERNS_BY_COMMAND && home_is_newcomer(process))))
         add(options, "--cluster-home-keys %s", s->home == HOME_ALL ? "*" : "h:*");
     if (s->witness && process->id == s->nodes && has_role) add(options, "--cluster-witness yes");

@@ -14,6 +14,7 @@ constexpr int KEY_COUNT = 8;
 
 struct roles {
     uint64_t omit_next, omitting; /* node IDs */
+    uint64_t lacking_values;      /* those whose latest start had no factor and no patterns */
     uint64_t changed;             /* those whose files say active-active in place of consistent */
     bool narrows;
     int64_t corrects_at_us;
@@ -51,6 +52,11 @@ bool roles_are_omitted(const struct process *process)
     return roles_of(process->run) && roles_of(process->run)->omitting & process_bit(process);
 }
 
+bool roles_omit_values(const struct process *process)
+{
+    return roles_of(process->run) && roles_of(process->run)->lacking_values & process_bit(process);
+}
+
 /* Whichever member it meets first has its role. */
 static bool is_role_known(const struct process *process)
 {
@@ -71,6 +77,9 @@ static void on_launch(struct process *process, struct node_host *host)
     struct roles *own = roles_of(run);
     const int wait_ms = run->plan.settings.start_wait_ms / 2; /* then a node without seeds would be alone */
     const bool omits = own->omit_next & process_bit(process) && !run->healing && is_role_known(process);
+    /* The start that corrects the role forgets the other lines. */
+    const bool omits_values = roles_are_omitted(process) && !omits && is_role_known(process);
+    own->lacking_values = (own->lacking_values & ~process_bit(process)) | (omits_values ? process_bit(process) : 0);
     own->omit_next &= ~process_bit(process);
     own->omitting = (own->omitting & ~process_bit(process)) | (omits ? process_bit(process) : 0);
     /* Any other start may be of a node that knows no roles. */
@@ -186,6 +195,17 @@ static void on_tick(struct run *run)
     }
 }
 
+static void at_rest(struct run *run)
+{
+    const struct settings *s = &run->plan.settings;
+    if (!roles_of(run)->lacking_values || !s->home || s->patterns) return;
+    FOR_RUNNING(process, run) {
+        run->result.counts.checked[ORACLE_INTENT]++;
+        if (!has_patterns(process, s->home == HOME_ALL ? "*" : "h:*"))
+            run_fail(run, ORACLE_INTENT, nullptr, "a missing line has changed the patterns of node %d", process->id);
+    }
+}
+
 static bool applies(const struct plan *plan)
 {
     return plan->has_apps && plan->settings.topologies;
@@ -195,4 +215,5 @@ const struct checker roles_checker = {.applies = applies,
                                       .state_bytes = sizeof(struct roles),
                                       .on_launch = on_launch,
                                       .on_step = on_step,
-                                      .on_tick = on_tick};
+                                      .on_tick = on_tick,
+                                      .at_rest = at_rest};
