@@ -1019,19 +1019,6 @@ RACES void slab_prefetch(const struct slab *slab)
     __builtin_prefetch(&state->partial[PREFETCHED_CLASS]);
 }
 
-static void prefetch_slot(const struct slab *slab, unsigned class)
-{
-    uint32_t span = slab->state->partial[class];
-    if (!span) return;
-    const struct page *head = &slab->state->pages[span];
-    prefetch_to_write(slab_ptr(slab, span * PAGE_UNITS + (head->free != NO_SLOT ? head->free : head->bump)));
-}
-
-void slab_prefetch_slots(const struct slab *slab)
-{
-    for (unsigned class = 0; class <= PREFETCHED_CLASS; class ++) prefetch_slot(slab, class);
-}
-
 void slab_free(struct slab *slab, slab_handle handle, size_t size)
 {
     struct slab_state *state = slab->state;
@@ -1368,17 +1355,6 @@ int slab_init(struct slab *slab, const struct slab_memory *memory, size_t limit_
     slab->held_bytes = PAGE_BYTES;
     state_init(slab);
     return 0;
-}
-
-size_t slab_limit(const struct slab *slab)
-{
-    const struct slab_state *state = slab->state;
-    return (size_t)(state->page_limit - state->overdraft) * PAGE_BYTES;
-}
-
-int slab_init_like(struct slab *slab, const struct slab *other)
-{
-    return slab_init(slab, &other->state->memory, slab_limit(other));
 }
 
 void slab_destroy(struct slab *slab)

@@ -48,18 +48,13 @@ struct slab {
 };
 
 int slab_init(struct slab *slab, const struct slab_memory *memory, size_t limit_bytes); /* 0 or -1 */
-/* An empty one beside another: memory from the same source, the same limit. */
-int slab_init_like(struct slab *slab, const struct slab *other);
-size_t slab_limit(const struct slab *slab); /* as given at creation, in whole pages */
 void slab_destroy(struct slab *slab);
 void slab_reset(struct slab *slab); /* frees everything at once; ~1 ns a page */
 
 slab_handle slab_alloc(struct slab *slab, size_t size);
 slab_handle slab_alloc_aligned64(struct slab *slab, size_t size); /* size a multiple of 64 */
-/* Allocations of up to 128 bytes follow soon, of a few sizes. First where they will look, which anybody may
- * ask for; then, by the owner, what they will get. */
+/* Allocations of up to 128 bytes follow soon, of a few sizes. Anybody may prefetch where they will look. */
 void slab_prefetch(const struct slab *slab);
-void slab_prefetch_slots(const struct slab *slab);
 void slab_free(struct slab *slab, slab_handle handle, size_t size);
 void slab_free_aligned64(struct slab *slab, slab_handle handle, size_t size);
 /* The size an allocation of `size` really takes: two sizes with the same answer can be exchanged in place. */

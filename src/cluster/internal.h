@@ -90,7 +90,7 @@ struct link_greeting {
     uint8_t is_blank;   /* it is new or vacant, and joins any timeline */
     uint64_t timeline;
     struct barrier_greeting load;
-    struct admission_greeting admission;
+    uint64_t stamp; /* link/admission.h */
     struct identity_greeting identity;
     uint64_t lost_link; /* transit.h */
 } __attribute__((packed));

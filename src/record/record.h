@@ -53,10 +53,8 @@ enum record_flag {
     RECORD_SEEN = 4,
     RECORD_CREATES = 8,
     RECORD_DEADLINE = 16,
-    RECORD_PART = 32,  /* with CREATES: more of a value that the record before has begun */
-    RECORD_APART = 64, /* for other nodes: somebody has got what was before it, and not this one */
-    RECORD_EFFECT =
-        128 /* for the log: of another node's change of another kind, which a RECORD_HEARD names */
+    RECORD_PART = 32, /* with CREATES: more of a value that the record before has begun */
+    /* 64 and 128: only members of 0.1.0 set them, and they are ignored */
 };
 
 /* Arguments in order behind each op. A deadline is absolute ms, INT64_MIN when there is none. */

@@ -71,11 +71,6 @@ uint16_t shard_count_running(const struct shard *shard)
     return shard->actors;
 }
 
-bool shard_is_alone(const struct shard *shard)
-{
-    return shard->alone;
-}
-
 bool shard_is_paused(const struct shard *shard)
 {
     return shard->pause_until_us != 0;

@@ -97,7 +97,12 @@ void service_set_gate(struct shard *shard, const struct service *service, bool i
     shard->gates = with_bits(shard->gates, hooks_bit(shard->node, service), is_closed);
     if (!service->admits_local_keys)
         shard->key_gates = with_bits(shard->key_gates, hooks_bit(shard->node, service), is_closed);
-    if (!is_closed && service->delays) shard_wake_list(shard, &shard->gate_waiters);
+    if (!is_closed && service->delays) service_retry_delayed(shard);
+}
+
+void service_retry_delayed(struct shard *shard)
+{
+    shard_wake_list(shard, &shard->gate_waiters);
 }
 
 void service_review_writes(struct shard *shard)

@@ -60,7 +60,6 @@ int64_t shard_iteration_start_us(const struct shard *shard) SHARD_GETTER; /* mon
 bool shard_has_stalled(const struct shard *shard) SHARD_GETTER;
 uint16_t shard_count_serving(const struct shard *shard) SHARD_GETTER; /* shards that take clients */
 uint16_t shard_count_running(const struct shard *shard) SHARD_GETTER; /* ... plus those that are ending */
-bool shard_is_alone(const struct shard *shard) SHARD_GETTER;
 /* The partitions whose background work it does: from *first up to *end, exclusive. */
 void shard_share(const struct shard *shard, unsigned *first, unsigned *end);
 

@@ -103,8 +103,3 @@ int mutate_reserve_ttl(struct partition *partition)
 {
     return reserve(partition, rounded(WHEEL_SLOTS * sizeof(slab_handle)) + ELEMENT_EXTRA);
 }
-
-int mutate_reserve_again(struct partition *partition, uint64_t bytes)
-{
-    return reserve(partition, partition_memory(partition) + 2 * bytes + FIXED);
-}

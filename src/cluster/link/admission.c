@@ -69,7 +69,7 @@ static bool ask_incumbent(struct cluster_link *link)
 {
     struct cluster_link *incumbent = find_incumbent(link);
     if (!incumbent) return true;
-    send_message(incumbent, ADMISSION_QUESTION, link->theirs.admission.stamp, link->theirs.origin);
+    send_message(incumbent, ADMISSION_QUESTION, link->theirs.stamp, link->theirs.origin);
     link->admission.asked_link = incumbent->id;
     link->admission.waits_until_us = incumbent->received_us + SILENCE_US;
     link->state = LINK_VETTING;
@@ -88,8 +88,7 @@ static void refuse_duplicate(const struct cluster_link *incumbent, uint64_t orig
             link->theirs.node, link->address.host);
         link->admission.is_refused = true;
         if (link->state == LINK_VETTING) /* the peer hangs up */
-            send_message(link, ADMISSION_REFUSAL, incumbent->theirs.admission.stamp,
-                         incumbent->theirs.origin);
+            send_message(link, ADMISSION_REFUSAL, incumbent->theirs.stamp, incumbent->theirs.origin);
         else
             link_fail(link, CAUSE_DUPLICATE_LINK);
     }
@@ -121,7 +120,7 @@ static void open_vetted_links(struct cluster_thread *t)
 
 void admission_greet(struct cluster_link *link)
 {
-    link->own.admission.stamp = link->thread->admission->stamp;
+    link->own.stamp = link->thread->admission->stamp;
 }
 
 /* The membership closes a link to this process itself, or to whoever has inherited a member's address. */
@@ -139,8 +138,7 @@ bool admission_check_id(struct cluster_link *link)
     if (is_misdialled(link) || !needs_unique_ids(t) || link->tunnel.id) return true;
     if (link->theirs.node != link->own.node) return ask_incumbent(link);
     report_duplicate(t);
-    if (t->status->state != MEMBERSHIP_SERVING && link->theirs.admission.stamp < t->admission->stamp)
-        become_stray(t);
+    if (t->status->state != MEMBERSHIP_SERVING && link->theirs.stamp < t->admission->stamp) become_stray(t);
     link_fail(link, CAUSE_NETWORK);
     return false;
 }

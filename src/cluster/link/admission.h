@@ -23,11 +23,6 @@
 #include "base/buffer.h"
 #include "base/slice.h"
 
-/* Part of a greeting. */
-struct admission_greeting {
-    uint64_t stamp;
-} __attribute__((packed));
-
 struct admission_link {
     uint64_t asked_link;    /* to the other process with this peer's ID */
     int64_t waits_until_us; /* for its answer */

@@ -198,10 +198,7 @@ static void before_replies(struct shard *shard)
 static void tick(struct shard *shard)
 {
     struct settings *settings = settings_of(shard);
-    if (is_gate_closed(shard)) { /* settings_refuse() may by now apply to the commands that wait */
-        service_set_gate(shard, &settings_service, false);
-        service_set_gate(shard, &settings_service, true);
-    }
+    if (is_gate_closed(shard)) service_retry_delayed(shard); /* settings_refuse() may apply by now */
     if (shard_index(shard) != 0) return;
     edits_step(shard, settings, true);
     forgetting_step(shard, settings);

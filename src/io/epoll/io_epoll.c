@@ -151,22 +151,6 @@ static int64_t epoll_monotonic_us(struct io *io)
 {
     return epoll_of(io)->now_us = posix_monotonic_us();
 }
-static int64_t epoll_realtime_us(struct io *io)
-{
-    return posix_realtime_us();
-}
-static void epoll_entropy(struct io *io, void *buf, size_t len)
-{
-    posix_entropy(buf, len);
-}
-static void epoll_usage(struct io *io, unsigned parts, struct io_usage *out)
-{
-    posix_usage(parts, out);
-}
-static void epoll_stall(struct io *io, int64_t us)
-{
-    posix_stall(us);
-}
 
 /* ---- life ---- */
 
@@ -189,11 +173,11 @@ static void epoll_destroy(struct io *io)
 static const struct io_ops epoll_ops = {
     .destroy = epoll_destroy,
     .monotonic_us = epoll_monotonic_us,
-    .realtime_us = epoll_realtime_us,
-    .entropy = epoll_entropy,
+    .realtime_us = posix_realtime_us,
+    .entropy = posix_entropy,
     .thread_cpu_us = posix_thread_cpu_us,
-    .usage = epoll_usage,
-    .stall = epoll_stall,
+    .usage = posix_usage,
+    .stall = posix_stall,
     .wait = epoll_turn,
     .wake = epoll_wake,
     .watch = epoll_watch,

@@ -20,14 +20,14 @@ union posix_address {
 
 /* posix_clock.c */
 int64_t posix_monotonic_us(void);
-int64_t posix_realtime_us(void);
+int64_t posix_realtime_us(struct io *unused);
 /* How long to sleep until the deadline; 0: not at all, -1: for ever. *now_us is a reading of this turn (0:
  * none), which is good enough for a far deadline; for a near one it is taken afresh. */
 int64_t posix_sleep_us(int64_t *now_us, int64_t deadline_us);
-void posix_entropy(void *buf, size_t len);
+void posix_entropy(struct io *unused, void *buf, size_t len);
 int64_t posix_thread_cpu_us(struct io *unused, int thread_clock);
-void posix_usage(unsigned parts, struct io_usage *out);
-void posix_stall(int64_t us);
+void posix_usage(struct io *unused, unsigned parts, struct io_usage *out);
+void posix_stall(struct io *unused, int64_t us);
 
 /* posix_socket.c */
 /* Numeric IPv4 or IPv6; "*" and "" are 0.0.0.0, "::*" is "::". -EINVAL otherwise. */

@@ -24,7 +24,7 @@ int64_t posix_monotonic_us(void)
 {
     return clock_us(CLOCK_MONOTONIC);
 }
-int64_t posix_realtime_us(void)
+int64_t posix_realtime_us(struct io *unused)
 {
     return clock_us(CLOCK_REALTIME);
 }
@@ -45,7 +45,7 @@ int64_t posix_sleep_us(int64_t *now_us, int64_t deadline_us)
     return deadline_us > *now_us ? deadline_us - *now_us : 0;
 }
 
-void posix_entropy(void *buf, size_t len)
+void posix_entropy(struct io *unused, void *buf, size_t len)
 {
     uint8_t *p = buf;
     while (len > 0) {
@@ -71,7 +71,7 @@ static int64_t second_number(const char *path)
     return sscanf(text, "%lld %lld", &first, &second) == 2 ? second : 0;
 }
 
-void posix_usage(unsigned parts, struct io_usage *out)
+void posix_usage(struct io *unused, unsigned parts, struct io_usage *out)
 {
     struct rusage u;
     *out = (struct io_usage){0};
@@ -92,7 +92,7 @@ void posix_usage(unsigned parts, struct io_usage *out)
     }
 }
 
-void posix_stall(int64_t us)
+void posix_stall(struct io *unused, int64_t us)
 {
     struct timespec left = {us / 1000000, us % 1000000 * 1000};
     while (nanosleep(&left, &left) != 0 && errno == EINTR) {

@@ -142,7 +142,7 @@ static int create_beside(const char *path, mode_t mode, char **name)
 {
     for (int tries = 0; tries < 10; tries++) {
         uint64_t chance;
-        posix_entropy(&chance, sizeof(chance));
+        posix_entropy(NULL, &chance, sizeof(chance));
         if (asprintf(name, "%s.%016" PRIx64 ".tmp", path, chance) < 0) return -ENOMEM;
         int fd = open(*name, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, mode);
         if (fd >= 0) return fd;

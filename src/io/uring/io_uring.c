@@ -170,22 +170,6 @@ static int64_t uring_monotonic_us(struct io *io)
 {
     return uring_of(io)->now_us = posix_monotonic_us();
 }
-static int64_t uring_realtime_us(struct io *io)
-{
-    return posix_realtime_us();
-}
-static void uring_entropy(struct io *io, void *buf, size_t len)
-{
-    posix_entropy(buf, len);
-}
-static void uring_usage(struct io *io, unsigned parts, struct io_usage *out)
-{
-    posix_usage(parts, out);
-}
-static void uring_stall(struct io *io, int64_t us)
-{
-    posix_stall(us);
-}
 
 static void uring_destroy(struct io *io)
 {
@@ -202,11 +186,11 @@ static void uring_destroy(struct io *io)
 static const struct io_ops uring_ops = {
     .destroy = uring_destroy,
     .monotonic_us = uring_monotonic_us,
-    .realtime_us = uring_realtime_us,
-    .entropy = uring_entropy,
+    .realtime_us = posix_realtime_us,
+    .entropy = posix_entropy,
     .thread_cpu_us = posix_thread_cpu_us,
-    .usage = uring_usage,
-    .stall = uring_stall,
+    .usage = posix_usage,
+    .stall = posix_stall,
     .wait = uring_turn,
     .wake = uring_wake,
     .watch = uring_watch,

@@ -290,22 +290,6 @@ static int64_t memory_monotonic_us(struct io *io)
 {
     return posix_monotonic_us();
 }
-static int64_t memory_realtime_us(struct io *io)
-{
-    return posix_realtime_us();
-}
-static void memory_entropy(struct io *io, void *buf, size_t len)
-{
-    posix_entropy(buf, len);
-}
-static void memory_usage(struct io *io, unsigned parts, struct io_usage *out)
-{
-    posix_usage(parts, out);
-}
-static void memory_stall(struct io *io, int64_t us)
-{
-    posix_stall(us);
-}
 
 static void memory_destroy(struct io *io)
 {
@@ -318,11 +302,11 @@ static void memory_destroy(struct io *io)
 static const struct io_ops memory_ops = {
     .destroy = memory_destroy,
     .monotonic_us = memory_monotonic_us,
-    .realtime_us = memory_realtime_us,
-    .entropy = memory_entropy,
+    .realtime_us = posix_realtime_us,
+    .entropy = posix_entropy,
     .thread_cpu_us = posix_thread_cpu_us,
-    .usage = memory_usage,
-    .stall = memory_stall,
+    .usage = posix_usage,
+    .stall = posix_stall,
     .wait = memory_wait,
     .wake = memory_wake,
     .listen_tcp = memory_listen_tcp,

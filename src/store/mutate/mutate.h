@@ -28,8 +28,6 @@ int mutate_reserve_ttl(struct partition *partition);
 /* In the stream of this key, which may be absent or about to replace something else, `names` groups or
  * consumers with names of `bytes` bytes in sum are made, and `count` entries become pending. */
 int mutate_reserve_pending(struct entry *entry, uint64_t names, uint64_t bytes, uint64_t count);
-/* All that the partition holds now, and `bytes` more, is written anew after it was flushed. */
-int mutate_reserve_again(struct partition *partition, uint64_t bytes);
 void mutate_release(struct store_env *env);
 
 /* ---- units: the records of a command, or of a whole EXEC (record/record.h) ---- */
@@ -70,8 +68,6 @@ int entry_set_meta(struct entry *entry, struct slice meta);
 /* Everything of a database in this partition. */
 int mutate_flush(struct partition *partition, uint8_t db);
 int mutate_swap_databases(struct partition *partition, uint8_t a, uint8_t b);
-/* All keys have perhaps changed, and nobody was told. */
-void mutate_touch_all(struct partition *partition);
 
 /* ---- strings: any previous value is replaced by set; write and add need a string or an absent key ---- */
 int mutate_string_set(struct entry *entry, struct slice value, int64_t deadline_ms);

@@ -190,12 +190,6 @@ static void touch_followed(struct partition *partition, uint8_t db, uint8_t foll
     env->has_effects |= env->ready.first != NULL;
 }
 
-void mutate_touch_all(struct partition *partition)
-{
-    for (unsigned db = 0; db < partition->databases; db++)
-        touch_followed(partition, (uint8_t)db, (uint8_t)db);
-}
-
 static void emit_keyspace(struct partition *partition, uint8_t db, enum record_op op, struct slice note,
                           const struct slice *args, int args_count)
 {
