@@ -1019,6 +1019,14 @@ RACES void slab_prefetch(const struct slab *slab)
     __builtin_prefetch(&state->partial[PREFETCHED_CLASS]);
 }
 
+static void prefetch_slot(const struct slab *slab, unsigned class)
+{
+    uint32_t span = slab->state->partial[class];
+    if (!span) return;
+    const struct page *head = &slab->state->pages[span];
+    prefetch_to_write(slab_ptr(slab, span * PAGE_UNITS + (head->free != NO_SLOT ? head->free : head->bump)));
+}
+
 void slab_free(struct slab *slab, slab_handle handle, size_t size)
 {
     struct slab_state *state = slab->state;

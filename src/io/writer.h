@@ -16,7 +16,7 @@ constexpr int64_t WRITER_PATIENCE_US = 250000;
 
 struct io_writer;
 
-/* `write` gets one line at a time, on the new thread. nullptr: `error` is -errno. */
+/* `write` gets each line on the new thread. nullptr: `error` is -errno. */
 struct io_writer *io_writer_start(const char *name, void (*write)(const char *line, size_t len), int *error);
 /* False: the queue is full, and the line is dropped. */
 [[nodiscard]] bool io_writer_put(struct io_writer *writer, const char *line, size_t len);

@@ -57,7 +57,6 @@ static struct io *host_shared_io_create(void *context, int *error)
 
 static void host_io_destroy(void *context, struct io *io)
 {
-    (void)context;
     io_destroy(io);
 }
 
@@ -95,7 +94,6 @@ static bool host_log_start(void *context, struct log *log)
 static void host_log_join(void *context, struct log *log)
 {
     struct server *server = context;
-    (void)log;
     if (server->log) io_thread_join(server->log);
     for (int i = 0; i < NODE_HELPERS; i++)
         if (server->helpers[i]) io_thread_join(server->helpers[i]);
@@ -110,7 +108,6 @@ static bool host_cluster_start(void *context, struct cluster *cluster)
 static void host_cluster_join(void *context, struct cluster *cluster)
 {
     struct server *server = context;
-    (void)cluster;
     if (server->cluster) io_thread_join(server->cluster);
 }
 
@@ -123,7 +120,6 @@ static bool host_archive_start(void *context, struct archive *archive)
 static void host_archive_join(void *context, struct archive *archive)
 {
     struct server *server = context;
-    (void)archive;
     if (server->archive) io_thread_join(server->archive);
 }
 
@@ -153,7 +149,6 @@ static int host_thread_start(void *context, enum node_helper helper, struct io *
 /* A copy of a data directory has the pid file of the original. A server works in its `dir`, which tells. */
 static int64_t host_process_of(void *context, const char *pid_file)
 {
-    (void)context;
     char folder[LOG_PATH_MAX];
     int64_t id = io_process_of(pid_file);
     if (!id || id == io_process_id()) return id;
@@ -163,20 +158,17 @@ static int64_t host_process_of(void *context, const char *pid_file)
 
 static void host_log(void *context, enum config_log level, const char *sentence)
 {
-    (void)context;
     server_log(level, "%s", sentence);
 }
 
 static bool host_prepare(void *context, const struct config *old, struct config *next, const char **name,
                          char reason[CONFIG_ERROR_MAX])
 {
-    (void)context;
     return server_prepare(old, next, name, reason);
 }
 
 static void host_configured(void *context, const struct config *config)
 {
-    (void)context;
     server_configured(config);
 }
 

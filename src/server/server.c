@@ -94,18 +94,19 @@ static bool tell_lost(int64_t lost)
     return append(line, 1 + write_line(CONFIG_LOG_WARNING, sentence, line + 1)) == 0;
 }
 
-static void lose_lines(int64_t count, int error)
+static void lose_line(int error)
 {
-    if (error) atomic_store(&the_log.reason, error);
-    atomic_fetch_add(&the_log.lost, count);
+    the_log.reason = error;
+    the_log.lost++;
 }
 
 static void emit(const char *line, size_t len)
 {
     const int64_t lost = atomic_exchange(&the_log.lost, 0);
-    if (lost && !tell_lost(lost)) return lose_lines(lost + 1, 0);
-    const int error = append(line, len);
-    if (error) lose_lines(1, error);
+    const bool has_told = !lost || tell_lost(lost);
+    const int error = has_told ? append(line, len) : the_log.reason;
+    if (!has_told) the_log.lost += lost;
+    if (error) lose_line(error);
 }
 
 bool server_log_start_thread(void)
@@ -134,7 +135,7 @@ void server_log(enum config_log level, const char *format, ...)
     if (!the_log.writer)
         emit(line, len);
     else if (!io_writer_put(the_log.writer, line, len))
-        lose_lines(1, -ENOBUFS);
+        lose_line(-ENOBUFS);
 }
 
 static void log_start_lines(const struct config *config, const struct config_arguments *arguments)

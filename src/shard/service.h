@@ -122,7 +122,7 @@ void service_set_active(struct shard *shard, const struct service *service, bool
 /* Activates it on every shard, from its next iteration on and for good. Any thread. */
 void service_activate_everywhere(struct node *node, const struct service *service);
 void service_set_gate(struct shard *shard, const struct service *service, bool is_closed);
-void service_retry_delayed(struct shard *shard); /* checks the commands again that `delays` has held back */
+void service_retry_delayed(struct shard *shard); /* the commands that `delays` holds back */
 /* Its write_error has changed. If several services have one, the first registered wins. */
 void service_review_writes(struct shard *shard);
 

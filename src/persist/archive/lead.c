@@ -322,7 +322,7 @@ static bool lead_is_deserted(struct archive *a, bool *deserted)
     return true;
 }
 
-/* ---- options for one start ---- */
+/* ---- options ---- */
 
 /* The next claim makes this node's option, or else the one before it, that of the writer's data. */
 static void propose_option(struct archive *a)

@@ -11,10 +11,8 @@
  * A *chain* is a log without a hole. An image is of use with its own chain only.
  *
  * A cluster's manifests have one more part before the others: struct manifest_cluster and the coverage's
- * entries, not compressed. Its chain is 0, so release 0.1.0 passes over it.
- *
- * After that part comes one with the number 2 if `import` or `restore-at` has acted on the archive. Releases
- * before 0.6.0 pass over it.
+ * entries, not compressed. Its chain is 0, so release 0.1.0 passes over it. So do releases before 0.6.0 with
+ * the next, number 2, which is struct manifest_options.
  *
  * A cluster with a replication factor has no node with all the data. Each member then writes a *share*, which
  * is an archive of its own under a prefix, and the shares of one *generation* belong together:

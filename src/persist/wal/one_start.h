@@ -5,7 +5,7 @@
  * gets its name, so one rename makes both the option's data and its record valid. Until then the directory is
  * unchanged, and the option acts again.
  *
- * The archive keeps a record of its own, for nodes with a new disk (archive/lead.c).
+ * For a new disk, the archive has a record too.
  *
  * These functions block on the disk. Tests: test/blackbox/persistence/data_directory_test.py, the
  * simulator. */
