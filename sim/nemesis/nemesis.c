@@ -218,20 +218,28 @@ static bool delays_retirement(const struct process *process, const struct proces
            (obstacle == OBSTACLE_EARLIER_DRAIN || obstacle == OBSTACLE_NO_TAKER);
 }
 
-/* As docs/operate/starting.md says: on one node, and only if no cluster exists and its seeds cannot found one. */
-static bool has_to_create(const struct process *process)
+static bool asks_for_creation(const struct process *process)
 {
     const struct identity_wait wait = atomic_load(&process->node->cluster->identity.wait);
     const bool is_cut_off = !process->run->healing && wait.reason == FOUNDING_SEED_IS_SILENT;
-    if (wait.reason < FOUNDING_HAS_NO_SEED || wait.reason == FOUNDING_LACKS_SOURCE || is_cut_off)
-        return false;
+    return wait.may_force && wait.reason >= FOUNDING_HAS_NO_SEED && wait.reason != FOUNDING_LACKS_SOURCE &&
+           !is_cut_off;
+}
+
+/* As docs/operate/starting.md says: on one node, and only if no cluster exists and its seeds cannot found one. */
+static bool has_to_create(const struct process *process)
+{
+    if (!asks_for_creation(process)) return false;
     FOR_PROCESSES(other, process->run) {
         if (process_is_gone(other)) continue;
-        if (!other->up || other < process) return false;
-        const enum founding_stage stage = atomic_load(&other->node->cluster->identity.stage);
+        if (!other->up) return false;
+        const struct identity_shared *identity = &other->node->cluster->identity;
+        const enum founding_stage stage = atomic_load(&identity->stage);
         if (stage == FOUNDING_LOADING || stage == FOUNDING_MEMBER) return false;
+        if (other != process && atomic_load(&identity->wants_creation)) return false;
+        if (other < process && asks_for_creation(other)) return false;
     }
-    return wait.may_force;
+    return true;
 }
 
 static void repeat_commands(struct process *process)
