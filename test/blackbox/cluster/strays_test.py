@@ -70,7 +70,7 @@ def an_old_disk_is_refused_after_a_restore(t):
 
 @suite.test
 def a_merge_of_the_last_old_disk_adds_its_home_keys_and_replaces_none(t):
-    with Cluster(t, 3, ['--topology', 'consistent', *PATIENT]) as cluster:
+    with Cluster(t, 3, ['--topology', 'consistent']) as cluster:
         follower = others(cluster, cluster.settle())[0]
         set_all(cluster, follower, 'old')
         cluster.nodes[follower].conn().pipeline([('RPUSH', 'list', 'a'), ('WAITAOF', 1, 2, 0)])
