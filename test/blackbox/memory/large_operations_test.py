@@ -204,11 +204,14 @@ def a_new_member_passes_on_no_half_of_a_rename(t):
         cluster.network.cut(1, 2)
         cluster.network.cut(2, 3)
         cluster.network.close_cut_links()
-        cluster.network.rates = {(1, 3): 1e6}
+        cluster.network.rates = {(1, 3): 1e5}     # the link compresses the whole list to about 2 MB
         c('RENAME', 'k0', 'k1')
         true(BY_REPAIR in cluster.nodes[1].log(), 'it did not fit')
         cluster.add(3, settles=False, awaits_data=False)
-        wait_until(lambda: cluster.network.bytes_to(3) > 2000000, 60, 'it has copied for a while')
+        wait_until(lambda: cluster.network.bytes_to(3) > 300000, 60, 'it has copied for a while')
+        cluster.network.cut(1, 3)
+        cluster.network.close_cut_links()
+        true(b'Repaired' not in cluster.nodes[3].log(), 'the copy is unfinished')
         cluster.lose(1)
         cluster.network.rates = {}
         cluster.heal(settles=False)
