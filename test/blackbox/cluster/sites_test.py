@@ -160,16 +160,16 @@ def the_nodes_of_a_new_site_copy_over_the_line_once(t):
     for args in (), ('--consistency', 'causal'), ('--cluster-replication-factor', 3):
         with Cluster(t, 4, [*QUICK, *args], first=1, each=named('--cluster-site', 'abbb')) as cluster:
             far = 2, 3, 4
-            write_noise(cluster, 1, 'key', 3000)
-            # Each copies until it has met the others, however long a busy machine takes for that.
+            write_noise(cluster, 1, 'key', 12000)
+            # Each copies until it has met the others. What is queued for it by then, about 1 MB, still crosses.
             cluster.network.rates = {(1, node): 100000 for node in far}
             for node in far:
                 cluster.add(node, start=False).launch()
             wait_until(lambda: all(cluster.nodes[node].log().count(b'Linked with') >= 3 for node in far), 60, 'links')
-            cluster.network.rates = {(1, node): 1000000 for node in far}
+            cluster.network.rates = {(1, node): 4000000 for node in far}
             wait_until(lambda: all(b'Serving as node' in cluster.nodes[node].log() and
-                                   local_keys(cluster, node) == 3000 for node in far), 60, 'all have a copy')
-            true(crossed(cluster, (1,), far) < 4500000, (args, crossed(cluster, (1,), far)))
+                                   local_keys(cluster, node) == 12000 for node in far), 60, 'all have a copy')
+            true(crossed(cluster, (1,), far) < 18000000, (args, crossed(cluster, (1,), far)))
 
 
 @suite.test
