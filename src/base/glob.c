@@ -101,12 +101,3 @@ bool glob_match(struct slice pattern, struct slice string, bool nocase)
     while (p < pattern.len && pattern.ptr[p] == '*') p++;
     return p == pattern.len;
 }
-
-bool glob_is_literal(struct slice pattern)
-{
-    for (size_t i = 0; i < pattern.len; i++) {
-        char c = pattern.ptr[i];
-        if (c == '*' || c == '?' || c == '[' || c == '\\') return false;
-    }
-    return true;
-}

@@ -13,7 +13,5 @@
 #include <stdbool.h>
 
 bool glob_match(struct slice pattern, struct slice string, bool nocase);
-/* True if the pattern has no special byte, that is if it matches at most the string equal to itself. */
-bool glob_is_literal(struct slice pattern);
 
 #endif

@@ -28,14 +28,6 @@ static inline uint32_t histogram_bucket(uint64_t value)
            (1u << HISTOGRAM_LINEAR_BITS);
 }
 
-static inline void histogram_add(struct histogram *h, uint64_t value)
-{
-    h->count++;
-    h->sum += value;
-    if (value > h->max) h->max = value;
-    h->buckets[histogram_bucket(value)]++;
-}
-
 /* The same value `times` times. */
 static inline void histogram_add_many(struct histogram *h, uint64_t value, uint64_t times)
 {

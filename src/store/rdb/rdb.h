@@ -110,7 +110,6 @@ void rdb_write_type(struct rdb_writer *w, enum rdb_type type, const struct slice
 void rdb_write_bytes(struct rdb_writer *w, const void *ptr, size_t len);                 /* as they are */
 void rdb_write_len(struct rdb_writer *w, uint64_t len);
 void rdb_write_string(struct rdb_writer *w, const void *ptr, size_t len); /* integers are packed */
-void rdb_write_i64(struct rdb_writer *w, int64_t value);                  /* an integer as a string */
 void rdb_write_double(struct rdb_writer *w, double value);                /* 8 bytes */
 void rdb_write_u64(struct rdb_writer *w, uint64_t value);                 /* 8 bytes: deadlines */
 /* Version and checksum over all bytes so far. */

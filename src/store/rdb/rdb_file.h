@@ -121,7 +121,6 @@ struct rdb_file_writer {
 
 void rdb_file_write_begin(struct rdb_file_writer *writer, uint16_t version, bool compress);
 void rdb_file_write_note(struct rdb_file_writer *writer, struct slice name, struct slice value);
-void rdb_file_write_library(struct rdb_file_writer *writer, struct slice code);
 /* How much comes of a database: who reads it makes room at once. */
 void rdb_file_write_sizes(struct rdb_file_writer *writer, uint64_t db, uint64_t keys, uint64_t expires);
 /* What comes in front of a key: its database, if that is another one, and its deadline (or RDB_NO_DEADLINE).

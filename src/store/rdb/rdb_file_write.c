@@ -22,12 +22,6 @@ void rdb_file_write_note(struct rdb_file_writer *writer, struct slice name, stru
     rdb_write_string(&writer->out, value.ptr, value.len);
 }
 
-void rdb_file_write_library(struct rdb_file_writer *writer, struct slice code)
-{
-    rdb_write_byte(&writer->out, RDB_FILE_LIBRARY);
-    rdb_write_string(&writer->out, code.ptr, code.len);
-}
-
 static void select_database(struct rdb_file_writer *writer, uint64_t db)
 {
     if (db == writer->db) return;

@@ -124,15 +124,6 @@ void rdb_write_string(struct rdb_writer *w, const void *ptr, size_t len)
     rdb_write_bytes(w, ptr, len);
 }
 
-void rdb_write_i64(struct rdb_writer *w, int64_t value)
-{
-    if (put_packed_int(w, value)) return;
-    char text[NUMBER_I64_MAX];
-    size_t len = number_format_i64(text, value);
-    rdb_write_len(w, len);
-    rdb_write_bytes(w, text, len);
-}
-
 void rdb_write_double(struct rdb_writer *w, double value)
 {
     uint64_t bits;

@@ -129,8 +129,8 @@ static void histograms(void **state)
     prng_seed(&g, 9);
     for (int i = 0; i < N; i++) {
         values[i] = prng_next(&g) >> (28 + prng_below(&g, 30));
-        histogram_add(h, values[i]);
-        histogram_add(h + 1 + i % 2, values[i]);
+        histogram_add_many(h, values[i], 1);
+        histogram_add_many(h + 1 + i % 2, values[i], 1);
     }
     qsort(values, N, sizeof *values, by_value);
     static const double percents[] = {0, 1, 50, 90, 99, 99.9, 100};
@@ -146,7 +146,7 @@ static void histograms(void **state)
     assert_memory_equal(h, h + 1, sizeof *h);
     histogram_reset(h);
     assert_true(h->count == 0 && histogram_percentile(h, 99) == 0);
-    for (uint64_t value = 1; value <= 3; value++) histogram_add(h, value);
+    for (uint64_t value = 1; value <= 3; value++) histogram_add_many(h, value, 1);
     assert_true(histogram_percentile(h, 33) == 1 && histogram_percentile(h, 34) == 2); /* at least so many */
     assert_true(histogram_percentile(h, 50) == 2 && histogram_percentile(h, 67) == 3);
     free(values);

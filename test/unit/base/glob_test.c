@@ -157,21 +157,13 @@ static void abusive_patterns(void **state)
     assert_false(match(pattern, string, false));
 }
 
-static void literals(void **state)
-{
-    assert_true(glob_is_literal(SLICE("abc-]^")));
-    assert_true(glob_is_literal(SLICE("")));
-    assert_false(glob_is_literal(SLICE("a*")));
-    assert_false(glob_is_literal(SLICE("a?")));
-    assert_false(glob_is_literal(SLICE("[a")));
-    assert_false(glob_is_literal(SLICE("a\\")));
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(corner_cases),     cmocka_unit_test(random_patterns), cmocka_unit_test(slices_end),
-        cmocka_unit_test(abusive_patterns), cmocka_unit_test(literals),
+        cmocka_unit_test(corner_cases),
+        cmocka_unit_test(random_patterns),
+        cmocka_unit_test(slices_end),
+        cmocka_unit_test(abusive_patterns),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

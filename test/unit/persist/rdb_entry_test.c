@@ -452,7 +452,8 @@ static void save(struct snapshot *s, uint16_t version)
     *s = (struct snapshot){0};
     rdb_file_write_begin(&s->writer, version, prng_below(&prng, 2));
     rdb_file_write_note(&s->writer, SLICE("redis-ver"), SLICE("1.2.3"));
-    rdb_file_write_library(&s->writer, SLICE("#!lua name=x"));
+    rdb_write_byte(&s->writer.out, RDB_FILE_LIBRARY);
+    rdb_write_string(&s->writer.out, "#!lua name=x", strlen("#!lua name=x"));
     for (int db = 0; db < 4; db++) {
         uint64_t cursor = 0;
         do cursor = partition_scan(partition, (uint8_t)db, cursor, save_key, s);

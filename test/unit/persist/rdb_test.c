@@ -313,21 +313,16 @@ static void strings_round_trip(void **state)
         int64_t v = (int64_t)prng_next(&g) >> prng_below(&g, 64);
         char want[64];
         int n = sprintf(want, "string %lld", (long long)v);
-        for (int kind = 0; kind < 2; kind++) {
-            struct text out = {0};
-            struct rdb_writer w;
-            rdb_writer_init(&w, false);
-            rdb_write_byte(&w, RDB_STRING);
-            if (kind)
-                rdb_write_i64(&w, v);
-            else
-                rdb_write_string(&w, want + 7, (size_t)n - 7);
-            rdb_write_footer(&w, 6);
-            assert_int_equal(read_dump(w.begin, rdb_writer_len(&w), &out), RDB_OK);
-            assert_string_equal(out.at, want);
-            rdb_writer_free(&w);
-            free(out.at);
-        }
+        struct text out = {0};
+        struct rdb_writer w;
+        rdb_writer_init(&w, false);
+        rdb_write_byte(&w, RDB_STRING);
+        rdb_write_string(&w, want + 7, (size_t)n - 7);
+        rdb_write_footer(&w, 6);
+        assert_int_equal(read_dump(w.begin, rdb_writer_len(&w), &out), RDB_OK);
+        assert_string_equal(out.at, want);
+        rdb_writer_free(&w);
+        free(out.at);
     }
 }
 
@@ -349,7 +344,7 @@ static void collections_round_trip(void **state)
     rdb_write_len(&w, 3);
     static const double scores[] = {-1.5, 0.1, (double)INFINITY};
     for (int i = 0; i < 3; i++) {
-        rdb_write_i64(&w, i);
+        rdb_write_string(&w, &"012"[i], 1);
         rdb_write_double(&w, scores[i]);
     }
     expect_written(&w, "zset 0=-1.5,1=0.1,2=inf");
@@ -361,7 +356,7 @@ static void collections_round_trip(void **state)
     for (int i = 0; i < 3; i++) {
         rdb_write_len(&w, (uint64_t)i * 100);
         rdb_write_string(&w, "f", 1);
-        rdb_write_i64(&w, i);
+        rdb_write_string(&w, &"012"[i], 1);
     }
     expect_written(&w, "hash f:0,f:1@1099,f:2@1199");
 }
