@@ -7,6 +7,7 @@ import re
 import select
 import signal
 import sys
+import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import QUICK, Cluster, start_member  # noqa: E402
@@ -104,6 +105,27 @@ def a_member_answers_while_it_stages_a_repair_or_a_copy_of_the_home_keys(t):
                     wait_until(lambda: cluster.call(node, 'GET', 'meanwhile'), 60, 'its write has arrived')
             check_answers_while_it_stages(disk, cluster.nodes[3], begin)
             cluster.wait_same_digest()
+
+
+@suite.test
+def a_causal_member_keeps_the_messages_that_wait_for_a_repair(t):
+    disk = Disk('preload')
+
+    def prepare(node, server):
+        server.env = disk.env if node == 2 else {}
+
+    def each(node):
+        return ['--dir', disk.path, *disk.args] if node == 2 else []
+    args = ['--consistency', 'causal', '--save', '3600 1', '--maxmemory', '100mb']
+    with Cluster(t, 2, args, each=each, prepare=prepare) as cluster:
+        c, listener = (cluster.nodes[node].conn() for node in (1, 2))
+        listener('SUBSCRIBE', '{one}')
+        with disk.stalled():
+            large = [('SET', '{one}%d' % i, os.urandom(1 << 20)) for i in range(32)]
+            c.pipeline([('MULTI',), *large, ('EXEC',), ('SET', '{one}', 1), ('PUBLISH', '{one}', 'after')])
+            wait_until(lambda: scratch_files(cluster.nodes[2]), 60, 'it writes a temporary file')
+            time.sleep(1)    # the link is paused for longer than frames may hold it up
+        equal(listener.read()[1][2][1], b'after')
 
 
 @suite.test
