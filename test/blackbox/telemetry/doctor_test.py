@@ -135,8 +135,8 @@ def overfull_filter(t):
     for key, first_item in ('seen', 0), ('other', 1000), ('third', 2000):
         c('BF.RESERVE', key, 0.01, 1000, 'NONSCALING')
         c('BF.MADD', key, *range(first_item, first_item + 1000))
-    for key in 'other', 'third':
-        c('BF.LOADCHUNK', 'seen', *c('BF.SCANDUMP', key, 1))
+    loads = [('BF.LOADCHUNK', 'seen', *c('BF.SCANDUMP', key, 1)) for key in ('other', 'third')]
+    equal(c.pipeline([('MULTI',), *loads, ('EXEC',)])[-1], ('*', (('+', b'OK'),) * 2))    # DOCTOR must not look between
     found = first(s, 'overfull-filter', subject='seen', severity='warning')
     told = float(re.search(r'about (\d+)% of absent items, where its layers allow 1%\.$', found['summary']).group(1))
     true(abs(told - sum(c('BF.MEXISTS', 'seen', *range(-5000, 0))) / 50) < 5, found)
