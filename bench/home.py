@@ -46,7 +46,8 @@ def member_words(node: int, ports: list[int], patterns: str) -> list[str]:
 def three_nodes(binary: str) -> Iterator[list[Any]]:
     """Yields the nodes, with the home first."""
     ports = [free_port() for _ in range(3)]
-    nodes = [Server(binary, shards=1, args=member_words(node, ports, PATTERNS)) for node in (1, 2, 3)]
+    nodes = [Server(binary, shards=1, args=member_words(node, ports, PATTERNS), awaits_data=False)
+             for node in (1, 2, 3)]
 
     def is_ready(info: dict[str, Any]) -> bool:
         return (str(info['cluster_home_voter']), info['cluster_home_voters']) == ('1', '1,2,3')

@@ -104,7 +104,8 @@ class Server:
         deadline = time.monotonic() + self.ready_s
         while self.process.poll() is None and time.monotonic() < deadline:
             with contextlib.suppress(OSError):
-                if self.ask('PING').startswith('+PONG'):
+                # A member serves only once its seeds run, and they are started after it.
+                if self.ask('PING').startswith(('+PONG', '-LOADING This node is not a member')):
                     return
             time.sleep(0.02)  # also while it loads: who asks without rest takes a core
         with open(os.path.join(self.dir, 'log'), errors='replace') as log:
