@@ -32,11 +32,6 @@ WAL = ('--appendonly', 'yes')
 PATIENCE_S = 3600
 
 
-class Member(Server):
-    def _wait(self) -> None:
-        """It serves only once its seeds run."""
-
-
 def call(server: Server, *words: object) -> Any:
     with Conn(server.port, timeout=PATIENCE_S) as c:
         return c(*words)
@@ -75,9 +70,8 @@ def three_nodes(options: argparse.Namespace, section: str, keys: int) -> Iterato
                              '--bind', '127.0.0.1', '--cluster-port', link, '--cluster-secret', 'bench',
                              '--cluster-seeds', ','.join('127.0.0.1:' + port for port in links))
             spec.cores = ALL_CORES
-            cluster.append(stack.enter_context(Member(spec)))
+            cluster.append(stack.enter_context(Server(spec)))
         for member in cluster:
-            Server._wait(member)
             while not member.ask('EXISTS', 'key:0').startswith(':'):
                 time.sleep(0.05)
         before = set(map(run_id, cluster))

@@ -294,7 +294,8 @@ static void steer_input(struct cluster_thread *t)
     const bool is_crowded = bytes > (most < UNAPPLIED_MAX ? most : UNAPPLIED_MAX) && !t->stop_us;
     _Atomic int64_t *crowded_us = &t->shared->crowded_us;
     if (is_crowded != (atomic_load(crowded_us) != 0)) atomic_store(crowded_us, is_crowded ? t->now_us : 0);
-    /* Repairs drain by themselves, and a causal node loses the messages of the frames that it drops. */
+    /* A causal node loses the pub/sub messages of the frames that it drops. So it keeps them if most of the
+     * waiting bytes are repair data, which is written to disk or merged anyway. */
     const bool would_help = !t->shared->is_causal || 2 * (int64_t)t->unapplied_bytes > bytes;
     bool drops = is_crowded && would_help && t->now_us >= atomic_load(crowded_us) + CROWDED_US;
     for (const struct replog *log = t->all_logs; log; log = log->next)
