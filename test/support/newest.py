@@ -73,7 +73,8 @@ SET @text x; SDIFFCARD 2 @none @text => -WRONGTYPE
 """
 
 STREAMS = """
-XADD @s 1 f a; XADD @s 2 f b; XADD @s 3 f c; XADD @t 1 f d; XADD @t 2 f e; XGROUP CREATE @s g 0; XGROUP CREATE @t g 0
+XADD @s 1-0 f a; XADD @s 2-0 f b; XADD @s 3-0 f c; XADD @t 1-0 f d; XADD @t 2-0 f e
+XGROUP CREATE @s g 0; XGROUP CREATE @t g 0
 XREAD BLOCK 0 STREAMS @t 1 => [[@t [[2-0 [f e]]]]]
 XREAD BLOCK 0 STREAMS @s 2 => [[@s [[3-0 [f c]]]]]
 XREAD COUNT 2 MAXCOUNT 3 STREAMS @s @t 0 0 => [[@s [[1-0 [f a]] [2-0 [f b]]]] [@t [[1-0 [f d]]]]]
@@ -193,7 +194,7 @@ def check_blocking(server, writer, prefix=''):
         c.send([words_of(command, prefix)])
         wait_until(lambda count=count: int(server.info('clients')['blocked_clients']) == count, 60, command)
     with writer.conn() as c:
-        talk(c, 'RPUSH @q a; ZADD @due 1 a; MULTI; XADD @log 1 f a; XADD @log 2 f b; EXEC', prefix)
+        talk(c, 'RPUSH @q a; ZADD @due 1 a; MULTI; XADD @log 1-0 f a; XADD @log 2-0 f b; EXEC', prefix)
         equal([show(each.read()) for each in (some, scored, reader)],
               ['[a]', '[[a 1]]', '[[%slog [[1-0 [f a]]]]]' % prefix])
         talk(c, 'RPUSH @q b c', prefix)

@@ -87,7 +87,7 @@ void stream_reply_id(struct reply *reply, struct stream_id id)
 struct options {
     struct stream_trim trim;
     struct stream_idmp idmp;
-    bool only_present, limit_given, references_given, id_given, auto_seq;
+    bool only_present, limit_given, references_given, id_given, auto_seq, has_only_time;
     struct stream_id id;
     int next; /* behind the last option: XADD's ID */
 };
@@ -159,6 +159,7 @@ static bool parse_new_id(struct command_context *ctx, int index, struct options 
 {
     if (!stream_id_arg(ctx, index, &options->id, &options->auto_seq)) return false;
     options->id_given = true;
+    options->has_only_time = !memchr(ctx->argv[index].ptr, '-', ctx->argv[index].len);
     if (options->idmp.producer.len == 0 || ctx->obeys) return true;
     reply_error(ctx->reply, "ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs");
     return false;
@@ -224,8 +225,10 @@ static bool choose_id(const struct command_context *ctx, const struct options *o
     }
     if (options->auto_seq && options->id.ms == last.ms) return next_seq(ctx, &id->seq);
     *id = options->id;
-    if (options->auto_seq) id->seq = first_seq(ctx);
-    return stream_id_compare(*id, last) > 0;
+    if (stream_id_compare(*id, last) <= 0) return false;
+    /* MS is refused where MS-0 is, but differs between nodes as MS-* does. A primary means MS-0 by it. */
+    if (options->auto_seq || (options->has_only_time && !ctx->obeys)) id->seq = first_seq(ctx);
+    return true;
 }
 
 /* New IDs are behind this one; beside peers a group may be further than what is left of its stream. */

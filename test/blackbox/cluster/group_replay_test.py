@@ -21,7 +21,7 @@ def draw_command(rng, added):
     """Entries are numbered from 1 to `added`."""
     some, consumer, count = rng.randint(1, added), rng.choice('abc'), ('COUNT', rng.randint(1, 4))
     return rng.choice([
-        ('XADD', 's', added + 1, 'f', 'v'), ('XADD', 's', added + 1, 'f', 'v'),
+        *[('XADD', 's', '%d-0' % (added + 1), 'f', 'v')] * 2,
         ('XGROUP', 'SETID', 's', 'g', rng.choice([0, some, some, '$'])),
         read(consumer), read(consumer, *count), read(consumer, *count), read(consumer, *count, 'NOACK'),
         read(consumer, *count, start=0), ('XACK', 's', 'g', some), ('XACK', 's', 'g', some, rng.randint(1, added)),
@@ -46,7 +46,7 @@ def begin(c, entries):
     redis = reference().conn()
     redis('FLUSHALL')
     for words in [('XGROUP', 'CREATE', 's', 'g', 0, 'MKSTREAM')] + [
-            ('XADD', 's', n, 'f', 'v') for n in range(1, entries + 1)]:
+            ('XADD', 's', '%d-0' % n, 'f', 'v') for n in range(1, entries + 1)]:
         run_on_both(redis, c, words)
     return redis
 

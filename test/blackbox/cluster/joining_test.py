@@ -18,7 +18,7 @@ suite = Suite('joining')
 ARGS = ['--cluster-grace-ms', 600000, '--cluster-backlog-size', '1mb']
 DATA = """
 SET @string old; JSON.SET @document $ '{"n":1,"a":[1]}'; BF.ADD @filter old; RPUSH @jobs a b c d; SADD @set a b
-ZADD @ranks 1 a 2 b 3 c; XADD @stream 1 f a; XADD @stream 2 f b; SET @moved 1
+ZADD @ranks 1 a 2 b 3 c; XADD @stream 1-0 f a; XADD @stream 2-0 f b; SET @moved 1
 """
 # Each reply would differ without DATA, and most if the command had run before.
 PROBES = """

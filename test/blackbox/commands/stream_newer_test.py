@@ -202,7 +202,7 @@ RELEASED = [(b'1-0', b'', True, 1), (b'2-0', b'a', False, 1), (b'3-0', b'', True
 
 def fill(c, key, padding=0):
     """Returns the IDs that two retries have to get. With `padding` the stream is stored in several records."""
-    run(c, f'XADD {key} 1 f v; XADD {key} 2 f v; XADD {key} 3 f v; XADD {key} 4 f v; XGROUP CREATE {key} g 0;'
+    run(c, f'XADD {key} 1-0 f v; XADD {key} 2-0 f v; XADD {key} 3-0 f v; XADD {key} 4-0 f v; XGROUP CREATE {key} g 0;'
            f'XREADGROUP GROUP g a STREAMS {key} >; XNACK {key} g FATAL IDS 1 3; XNACK {key} g FAIL IDS 1 1;'
            f'XDELEX {key} DELREF IDS 1 4; XCFGSET {key} IDMP-DURATION 86400 IDMP-MAXSIZE 2')
     c('XADD', key, 'IDMP', 'p', 'evicted', '*', 'f', 'x' * padding)

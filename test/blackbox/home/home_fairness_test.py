@@ -25,7 +25,7 @@ CASES = [('BLPOP @a 0', 'RPUSH @a x;' + later, reply, '@a x') for later, reply i
     ('BLMPOP 0 1 @a LEFT COUNT 5', 'RPUSH @a x y;RPUSH @a z', '1', '@a x y'),
     ('BZPOPMIN @a 0', 'ZADD @a 2 x;ZADD @a 1 y;ZRANGE @a 0 -1', 'y', '@a x 2'),
     ('BZMPOP 0 1 @a MAX', 'ZADD @a 2 x;ZREM @a x', '0', '@a x 2'),
-    ('XREADGROUP GROUP g c BLOCK 0 STREAMS @s >', 'XADD @s 1 f x;XREADGROUP GROUP g d STREAMS @s >', 'None',
+    ('XREADGROUP GROUP g c BLOCK 0 STREAMS @s >', 'XADD @s 1-0 f x;XREADGROUP GROUP g d STREAMS @s >', 'None',
      '@s 1-0 f x'),
     ('BLPOP @a @b 0', 'RPUSH @b x;RPUSH @a y;LLEN @a', '1', '@b x'),
     ('BLPOP @a 0;!BLPOP @a @b 0', 'MULTI;RPUSH @a x;RPUSH @b y;EXEC;DEL @a @b', '0', '@a x @b y'),

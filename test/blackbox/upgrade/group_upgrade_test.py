@@ -24,7 +24,7 @@ def pending_entries_are_replayed_by_both_releases(t):
         cluster.settle()
         cluster.call(1, 'XGROUP', 'CREATE', 's', 'g', 0, 'MKSTREAM')
         for n in range(1, 6):
-            cluster.call(1, 'XADD', 's', n, 'f', 'v')
+            cluster.call(1, 'XADD', 's', '%d-0' % n, 'f', 'v')
         equal(read_new(cluster, 1), [1, 2, 3, 4, 5])
         cluster.call(1, 'XACK', 's', 'g', 1, 2)
         cluster.call(1, 'XGROUP', 'SETID', 's', 'g', 0)

@@ -270,7 +270,7 @@ static unsigned count_looks(unsigned pending, enum prelude prelude)
     world_begin("workers on two nodes", 1, 2, 0);
     world.skips_verify = true;
     run(nodes, "XGROUP CREATE k g 0 MKSTREAM");
-    for (unsigned i = 1; i <= pending + 10; i++) run(nodes, "XADD k %u f 1", i);
+    for (unsigned i = 1; i <= pending + 10; i++) run(nodes, "XADD k %u-0 f 1", i);
     for (unsigned i = 0; i < pending; i++) run(nodes, "XREADGROUP GROUP g old COUNT 1 STREAMS k >");
     run(nodes, "XTRIM k MAXLEN %u", pending / 2);
     deliver_all();

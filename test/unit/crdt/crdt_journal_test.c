@@ -349,7 +349,7 @@ static void test_a_restart_in_a_split_tells_removals_from_evictions(void **state
                                              {"RPUSH k a b", "LPOP k"},
                                              {"RPUSH k a b c", "LREM k 1 b"},
                                              {"RPUSH k a b c", "LTRIM k 0 0"},
-                                             {"XADD k 1 f v", "XDEL k 1"},
+                                             {"XADD k 1-0 f v", "XDEL k 1"},
                                              {"SET k v", "GETDEL k"},
                                              {"SET k v", "EXPIRE k 100"},
                                              {"HSET k a 1", "HEXPIRE k 100 FIELDS 1 a"}};

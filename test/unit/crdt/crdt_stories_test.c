@@ -279,6 +279,8 @@ static const struct story streams[] = {
     {"one explicit ID twice", "A XADD k 5-1 f a; B XADD k 5-1 f b", "<5-1=b>"},
     {"generated IDs differ",
      "A XADD k 9-1 f a; sync; A XADD k 9-* f b; B XADD k 9-* f c; sync; all XLEN k -> 3", NULL},
+    {"one time without a sequence number twice",
+     "A XADD k 5 f a; B XADD k 5 f b; sync; all XLEN k -> 2; all XADD k 5 f c -> ERR", NULL},
     {"XDEL and XADD", "A XADD k 5-1 f a; sync; A XDEL k 5-1; B XADD k 6-1 f b", "<6-1=b>"},
     {"XDEL after concurrent XADDs", "A XADD k 5-1 f a; B XADD k 6-1 f b; sync; A XDEL k 5-1", "<6-1=b>"},
     {"XTRIM spares what it has not seen",
