@@ -6,10 +6,10 @@
  *
  * A layer's number (cells.h) names its chain: chain 0 is that of the generation's creator, and any other that
  * of the node with this ID. A further chain begins small, since most of a reserved capacity is in the first.
- * Chain 0 of an imported filter has no creator, and is open to all until it is full.
+ * Chain 0 of an imported filter has no creator: each holder fills an equal share of the room in its last
+ * layer, and then begins a chain.
  *
- * Filters that do not scale have one layer for all. So do those with Valkey's hash, whose format has no
- * layers that are partly filled, and those that must equal a primary's.
+ * Filters that do not scale have one layer for all. So do those that must equal a primary's.
  *
  * Threading: whoever holds the partition. Tests: test/unit/crdt/crdt_bloom_test.c. */
 #ifndef WEFT_BLOOM_CHAINS_H
@@ -19,8 +19,9 @@
 
 #define BLOOM_SCALED_LAYERS_MAX 1024U
 
-/* NULL: this node has no layer yet. */
+/* It hashes like the last layer. NULL: this node has to begin a chain. */
 struct bloom_layer *bloom_open_layer(const struct entry *entry, bool obeys);
+uint64_t bloom_room_in(const struct entry *entry, bool obeys, const struct bloom_layer *open); /* in items */
 /* The layer behind that one, with its shape, generation and ID, and its index. False: there can be none. */
 bool bloom_next_layer(const struct entry *entry, bool obeys, struct bloom_layer *next, uint32_t *index);
 

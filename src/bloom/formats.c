@@ -248,10 +248,12 @@ static void write_valkey(struct rdb_writer *w, const struct slice *name, const s
 {
     const struct value *filter = source->filter;
     const struct bloom_layer *last = bloom_last_layer(filter);
+    double error = 0; /* the filter's; a member's chain may begin with a smaller and stricter layer */
+    BLOOM_EACH_LAYER(layer, filter) error = fmax(error, layer->shape.error);
     rdb_module_write_begin(w, name, BLOOM_VALKEY_TYPE, 1);
     rdb_module_write_unsigned(w, bloom_layer_count(filter));
     rdb_module_write_unsigned(w, last->shape.options & BLOOM_NONSCALING ? 0 : last->shape.expansion);
-    rdb_module_write_double(w, bloom_layers(filter)->shape.error);
+    rdb_module_write_double(w, error);
     rdb_module_write_double(w, last->shape.tightening);
     rdb_module_write_unsigned(w, 1); /* a random seed, which may be any */
     BLOOM_EACH_LAYER(layer, filter) {

@@ -53,8 +53,7 @@ static struct growth growth_for(const struct command_context *ctx, const struct 
     uint32_t layers = entry->item ? bloom_layer_count(&entry->value) : 0;
     if (entry->item) {
         const struct bloom_layer *open = bloom_open_layer(entry, ctx->obeys);
-        const uint64_t room =
-            open && open->items < open->shape.capacity ? open->shape.capacity - open->items : 0;
+        const uint64_t room = open ? bloom_room_in(entry, ctx->obeys, open) : 0;
         struct bloom_layer next;
         if (open) count_blocks(&growth, &open->shape, open->absent_blocks, items);
         if (items <= room || !find_next_layer(ctx, entry, &next, &(uint32_t){0})) return growth;

@@ -8,6 +8,7 @@
 #include "crdt_listener.h"
 #include "crdt_repair_link.h"
 
+#include "crdt/partition/derived.h"
 #include "store/replay/apply.h"
 #include "store/replay/image.h"
 #include "test/unit/support/mutant_run.h"
@@ -324,35 +325,90 @@ static void test_a_removal_takes_the_generations_that_it_has_seen(void **state)
     world_end();
 }
 
-/* The percentage of absent items that a filter of 1% finds, after three nodes have filled it during a
- * split. */
-static double rate_after_a_split(const char *creation)
+/* The percentage of absent items that the filter finds, after three nodes have each added so many during
+ * a split. */
+static double rate_after_a_split(int first, int each)
 {
-    enum { EACH = 1500, ASKED = 4000 };
+    enum { ASKED = 4000 };
+    const int end = first + 3 * each;
     int found = 0;
-    begin_story(creation);
     world.skips_verify = true;
-    deliver_all();
-    for (int i = 0; i < 3 * EACH; i++) run(&world.nodes[i % 3], "BF.ADD k %d", i);
     repair_all();
-    for (int i = 0; i < 3 * EACH + ASKED; i++) {
+    for (int i = first; i < end; i++) run(&world.nodes[i % 3], "BF.ADD k %d", i);
+    repair_all();
+    for (int i = 0; i < end + ASKED; i++) {
         run(B, "BF.EXISTS k %d", i);
-        assert_true(i >= 3 * EACH || word_is(answer.words[0], "1"));
-        found += i >= 3 * EACH && word_is(answer.words[0], "1");
+        assert_true(i >= end || word_is(answer.words[0], "1"));
+        found += i >= end && word_is(answer.words[0], "1");
     }
-    world_end();
     return 100.0 * found / ASKED;
 }
 
+static const char *const creations[] = {
+    "BF.RESERVE k 0.01 1500", "BF.ADD k first",
+    "BF.INSERT k CAPACITY 1500 ERROR 0.005 SEED 0123456789abcdefghijklmnopqrstuv ITEMS first"};
+
 static void play_split(uint64_t seed)
 {
-    assert_true(rate_after_a_split(seed % 2 ? "BF.ADD k first" : "BF.RESERVE k 0.01 1500") < 3.5);
+    begin_story(creations[seed % ARRAY_LEN(creations)]);
+    assert_true(rate_after_a_split(0, 1500) < 3.5);
+    world_end();
 }
 
 static void test_each_writer_adds_at_most_the_error_rate(void **state)
 {
-    play_split(0);
-    play_split(1);
+    for (size_t i = 0; i < ARRAY_LEN(creations); i++) play_split(i);
+}
+
+static void dump_key(void *context, struct entry *entry)
+{
+    dumped_key_write(entry, DUMPED_VALUE, context);
+}
+
+/* The filter is made in one cluster, and A of another imports it. */
+static void begin_with_import(const char *creation)
+{
+    struct derived_job job = {.origin = derived_origin("file", 4)};
+    struct buffer dumped = {};
+    begin_story(creation);
+    for (uint64_t cursor = 0; (cursor = partition_scan(A->partition, 0, cursor, dump_key, &dumped));)
+        continue;
+    world_end();
+    world_begin(creation, 1, 3, 0);
+    world.splits_batches = true;
+    assert_true(derived_write(A->crdt, &job, buffer_contents(&dumped)));
+    node_commit(A);
+    buffer_free(&dumped);
+}
+
+static void test_writers_do_not_overfill_an_imported_filter(void **state)
+{
+    for (size_t i = 0; i < ARRAY_LEN(creations); i++) {
+        begin_with_import(creations[i]);
+        assert_true(rate_after_a_split(0, 1500) < 3.5);
+        world_end();
+    }
+}
+
+static void test_writers_share_the_room_of_an_imported_filter(void **state)
+{
+    begin_with_import(creations[0]);
+    assert_true(rate_after_a_split(0, 500) < 1);
+    expect_reply(A, "BF.INFO k FILTERS", "1");
+    world_end();
+}
+
+static void test_copies_do_not_add_up_error_rates(void **state)
+{
+    begin_story("BF.RESERVE k 0.01 200");
+    double rate = 0;
+    for (int round = 0; round < 8; round++) {
+        rate = rate_after_a_split(round * 600, 200);
+        run(&world.nodes[round % 3], "COPY k c");
+        run(&world.nodes[round % 3], "RENAME c k");
+    }
+    assert_true(rate < 3.5);
+    world_end();
 }
 
 static void test_an_expired_filter_begins_empty(void **state)
@@ -513,6 +569,9 @@ int main(void)
         world_test(test_an_evicted_filter_returns_whole),
         world_test(test_a_removal_takes_the_generations_that_it_has_seen),
         world_test(test_each_writer_adds_at_most_the_error_rate),
+        world_test(test_writers_do_not_overfill_an_imported_filter),
+        world_test(test_writers_share_the_room_of_an_imported_filter),
+        world_test(test_copies_do_not_add_up_error_rates),
         world_test(test_an_expired_filter_begins_empty),
         world_test(test_items_that_were_counted_twice_do_not_fill_a_layer),
         link_test(test_a_repair_of_a_large_filter_sends_few_blocks),
