@@ -5,6 +5,8 @@
 
 #include "cluster/origins/reuse.h"
 #include "io/unsent.h"
+#include "persist/archive/word_file.h"
+#include "persist/wal/folder.h"
 
 bool cluster_is_current(const struct cluster_thread *t, const struct replog *log)
 {
@@ -72,6 +74,16 @@ bool cluster_has_saved_membership(struct cluster_thread *t)
     return !is_valid || table.cluster_id || member_table_nodes(&table) & ~node_id_bit(t->shared->node);
 }
 
+static uint64_t load_nodes(struct cluster_thread *t, const char *name)
+{
+    char directory[LOG_PATH_MAX];
+    uint64_t nodes = 0;
+    if (cluster_find_directory(t, directory) && word_file_load(t->io, directory, name, &nodes) != 0)
+        cluster_say(t, CONFIG_LOG_WARNING,
+                    "Cannot read %.300s/%s. Former members will be learned from the data", directory, name);
+    return nodes;
+}
+
 void cluster_load_table(struct cluster_thread *t)
 {
     size_t len = 0;
@@ -86,6 +98,8 @@ void cluster_load_table(struct cluster_thread *t)
     cluster_tell(t, (struct membership_event){.kind = ON_LOADED,
                                               .table = {table, table ? len : 0},
                                               .restorers = atomic_load(&t->shared->restorers),
+                                              .archived_members = load_nodes(t, WORD_FILE_MEMBERS),
+                                              .archived_forgotten = load_nodes(t, WORD_FILE_FORGOTTEN),
                                               .waits_for_data = atomic_load(&t->shared->waits_for_data)});
     free(table);
     const struct member_entry *own = &t->status->table.entries[t->shared->node];

@@ -421,18 +421,6 @@ static void on_process(struct process *m, enum process_event event)
     if (event == PROCESS_WIPED) copies_disk_is_wiped(m);
 }
 
-/* The archive has no member table, so a restored node waits only for a while for members that are not among
- * its seeds (docs/reference/merge-limits.md). */
-static void on_log(struct process *m, const char *line)
-{
-    if (!strstr(line, membership_cause_text(CAUSE_PRESUMED_GONE))) return;
-    FOR_PROCESSES(other, m->run) {
-        char name[16];
-        snprintf(name, sizeof name, "Node %d:", other->id);
-        if (strstr(line, name) && !process_is_gone(other)) ledger_note_forgetting(other);
-    }
-}
-
 static void on_step(struct process *m, int actor)
 {
     if (actor < RUN_SHARDS_MAX) copies_look_at_shards(m);
@@ -455,7 +443,6 @@ static bool applies(const struct plan *plan)
 const struct checker placement_checker = {.applies = applies,
                                           .state_bytes = sizeof(struct placement),
                                           .on_process = on_process,
-                                          .on_log = on_log,
                                           .on_step = on_step,
                                           .on_tick = on_tick,
                                           .at_rest = rest_check};

@@ -43,8 +43,6 @@ static const char *const texts[CAUSE_COUNT] = {
     [CAUSE_PRESUMED_MEMBER] =
         ("It was a member before the restore, so compaction waits for it. Start it, check "
          "cluster-seeds, or use CLUSTER FORGET"),
-    [CAUSE_PRESUMED_GONE] =
-        "It was a member before a restore, and has not returned. Compaction no longer waits for it",
 };
 
 const char *membership_cause_text(enum membership_cause cause)

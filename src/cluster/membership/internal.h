@@ -15,7 +15,6 @@ enum timeout_ms {
     BACKOFF_MAX_MS = 2000,    /* ... up to this */
     FORGOTTEN_DIAL_MS = 5000, /* two groups that forgot each other must still meet again */
     SEED_RECHECK_MS = 30000,  /* the name of a seed may stand for another node by now */
-    RETURN_MS = 30000,        /* after the start, for members that only the data names to dial this node */
     MEET_MS = 5000,           /* so long MEET tries again */
     REROUTE_MS = 1000,        /* without progress, before another relay is tried */
     STALL_MS = 3000,          /* without progress, before a repair */
@@ -93,7 +92,8 @@ struct membership {
     struct membership_options options;
     int64_t now_ms, caller_ms; /* its own time, which never leaps and is never 0, and the caller's */
     uint64_t restorers;        /* those of ON_LOADED that it has not been linked with yet */
-    int64_t start_ends_ms, serving_ms, claim_after_ms, report_after_ms, behind_until_ms, anti_entropy_ms;
+    uint64_t archived_members, archived_forgotten; /* of ON_LOADED */
+    int64_t start_ends_ms, claim_after_ms, report_after_ms, behind_until_ms, anti_entropy_ms;
     int64_t confirmed_ms[ORIGIN_NODES];
     struct member_address announced;
     char observed_host[MEMBER_ADDRESS_HOST_MAX];

@@ -42,7 +42,6 @@ static void enter(struct membership *m, enum membership_state state)
     m->status.state = state;
     m->generation++;
     if (state != MEMBERSHIP_SERVING) return;
-    m->serving_ms = m->now_ms;
     if (!m->status.table.cluster_id) m->status.table.cluster_id = m->options.cluster_id;
     emit(m, DO_SERVE, NULL);
 }
@@ -58,6 +57,8 @@ static void load(struct membership *m, const struct membership_event *event)
     for (unsigned node = 0; node < ORIGIN_NODES; node++) m->confirmed_ms[node] = m->now_ms;
     m->start_ends_ms = m->now_ms + m->options.start_wait_ms;
     m->restorers = event->restorers & ~node_bit(own_node(m));
+    m->archived_members = event->archived_members;
+    m->archived_forgotten = event->archived_forgotten;
     enter(m, event->waits_for_data ? MEMBERSHIP_WAITING : MEMBERSHIP_SEEKING);
 }
 
@@ -239,13 +240,38 @@ static void reuse(struct membership *m, uint64_t origin)
     m->generation++;
 }
 
+/* For a node that the table lacks. Any entry that the node has written itself is greater. */
+static struct member_entry make_stub(const struct membership *m, unsigned node, uint8_t flags)
+{
+    return (struct member_entry){
+        .version = 1, .origin = origin_id(0, node), .flags = flags, .factor = m->options.factor};
+}
+
+/* After a restore, a node without an entry may be about to dial, however late. Only CLUSTER FORGET ends the
+ * wait, now or before the restore. The table then says so, since peers that copy the data would wait too. */
+static void presume_members(struct membership *m)
+{
+    struct membership_status *status = &m->status;
+    status->presumed = 0;
+    for (uint64_t left = m->writers | m->archived_members; left; left &= left - 1) {
+        const unsigned node = (unsigned)__builtin_ctzll(left);
+        if (!node || node == own_node(m) || status->table.entries[node].version ||
+            status->linked & node_bit(node))
+            continue;
+        if (m->archived_forgotten & node_bit(node)) {
+            status->table.entries[node] = make_stub(m, node, MEMBER_IS_FORGOTTEN);
+            m->generation++;
+        } else {
+            status->presumed |= node_bit(node);
+        }
+    }
+}
+
 static void forget(struct membership *m, unsigned node)
 {
     if (node >= ORIGIN_NODES || (node == own_node(m) && !m->has_left)) return;
     struct member_entry *entry = &m->status.table.entries[node];
-    if (m->status.presumed & node_bit(node))
-        *entry =
-            (struct member_entry){.version = 1, .origin = origin_id(0, node), .factor = m->options.factor};
+    if (m->status.presumed & node_bit(node)) *entry = make_stub(m, node, 0);
     if (!entry->version || entry->flags & MEMBER_IS_FORGOTTEN) return;
     entry->flags |= MEMBER_IS_FORGOTTEN;
     if (entry->version < MEMBER_VERSION_NOTES)
@@ -272,7 +298,7 @@ static bool is_alone(const struct membership *m, uint64_t nodes)
 {
     if (m->status.state != MEMBERSHIP_SERVING || m->status.linked || nodes & ~node_bit(own_node(m)))
         return false;
-    for (unsigned node = 1; node < ORIGIN_NODES; node++)
+    for (unsigned node = 1; node < ORIGIN_NODES && !m->status.presumed; node++)
         if (m->status.table.entries[node].flags & MEMBER_IS_FORGOTTEN) return true;
     for (unsigned i = 0; i < m->options.seed_count; i++)
         if (m->targets[FIRST_SEED + i].origin != m->status.origin) return false;
@@ -300,13 +326,8 @@ static void update_status(struct membership *m)
     status->has_other_seed = false;
     for (unsigned i = 0; i < m->options.seed_count; i++)
         status->has_other_seed |= m->targets[FIRST_SEED + i].origin != status->origin;
-    /* The archive has no member table. A node that only the data names may be a seed that is silent, or may
-     * be about to dial. It may also have been replaced long ago. */
-    const uint64_t known = nodes | status->linked | self, unknown = m->writers & ~known & ~status->forgotten;
+    const uint64_t known = nodes | status->linked | self;
     const bool is_serving = status->state == MEMBERSHIP_SERVING;
-    const bool gives_up = status->has_all_seeds && is_serving && has_passed(m, m->serving_ms, RETURN_MS);
-    if (gives_up) report_each(m, CAUSE_PRESUMED_GONE, status->presumed & unknown);
-    status->presumed = gives_up ? 0 : unknown;
     uint64_t members = m->has_repaired || alone ? known | status->presumed : UINT64_MAX;
     for (unsigned node = 0; m->is_over_backlog && node < ORIGIN_NODES; node++)
         if (has_passed(m, m->confirmed_ms[node], SILENCE_MS)) silent |= node_bit(node) & members & ~self;
@@ -485,6 +506,7 @@ struct membership_effects membership_step(struct membership *m, const struct mem
         links_dial(m);
         links_gossip(m);
         links_update_status(m);
+        presume_members(m);
         update_status(m);
         start_new_rules(m);
         if (m->saved != m->generation) emit(m, DO_SAVE, NULL);

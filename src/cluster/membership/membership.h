@@ -99,7 +99,6 @@ enum membership_cause {
     CAUSE_NEEDS_SITE,
     CAUSE_SILENT_MEMBER,
     CAUSE_PRESUMED_MEMBER,
-    CAUSE_PRESUMED_GONE,
     CAUSE_TLS, /* the caller finds it, and reports it */
     CAUSE_COUNT,
 };
@@ -168,6 +167,8 @@ struct membership_event {
     int64_t now_ms; /* monotonic; a step back counts as no time, and a leap as one second */
     uint64_t link, origin, position, bytes, backlog_bytes;
     uint64_t restorers; /* node IDs: it does not serve before it has had a link to each */
+    /* Of ON_LOADED: node IDs, as the archive had them when this node started without data. */
+    uint64_t archived_members, archived_forgotten;
     int64_t lag_ms;
     unsigned node, factor;
     bool waits_for_data, drains;
@@ -233,7 +234,7 @@ struct membership_status {
     uint64_t origin;
     uint64_t linked, members, silent; /* a bit for each node ID; before the first repair all are `members` */
     uint64_t nodes, forgotten;        /* by the table */
-    uint64_t presumed;                /* `members` that only the data names, as after a restore */
+    uint64_t presumed;                /* `members` that only the data or the archive names */
     uint64_t unreachable;             /* `hinted`, and since then a dial has failed or the link has ended */
     uint64_t synced_sources, failed_sources; /* by how the last repair over the open link has ended */
     unsigned usable_rules;                   /* the table's, or newer ones that all members have */

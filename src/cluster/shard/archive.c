@@ -72,6 +72,7 @@ struct archive_standing peers_standing(void *context)
         if ((int64_t)atomic_load(&cluster->nodes[member].unheard_ms) > atomic_load(&spread->grace_ms))
             standing.absent |= bit;
     }
+    standing.presumed = atomic_load(&cluster->presumed);
     standing.is_cut_off = archive_is_in_minority(&standing) || wholeness_is_outdated(cluster);
     standing.complete_us = atomic_load(&cluster->wholeness.home_keys_us);
     return standing;

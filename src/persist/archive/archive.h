@@ -47,6 +47,7 @@ struct archive_standing {
     bool serves_all;          /* all partitions, and it is not draining */
     uint64_t members, linked; /* both include this node */
     uint64_t removed;         /* nodes that were members: forgotten, or drained and stopped */
+    uint64_t presumed;        /* members from before a restore that it has not met since */
     uint64_t absent;          /* members that have been out of reach for longer than their grace */
     /* It reaches fewer than half of the members, or has given up on some data. Another should be the
      * writer. */

@@ -343,7 +343,7 @@ bool lead_outlive(struct archive *a);
 /* Right after a look. One that `restores` leaves the ticket to the last writer's folder until it has loaded.
  * False, and ARCHIVE_FENCED: somebody was quicker. */
 bool lead_claim(struct archive *a, bool restores);
-bool lead_store_timeline(struct archive *a); /* and its restorers: a member's, before its folder has data */
+bool lead_store_timeline(struct archive *a);        /* and whom to wait for: a member's, before it has data */
 bool lead_read(struct archive *a, uint64_t number); /* a->stored becomes that manifest */
 /* Has the last writer run in this node's directory, which therefore has all that it archived (A3)? */
 bool lead_has_writers_directory(const struct archive *a);

@@ -262,7 +262,10 @@ static bool store_word(struct archive *a, const char *name, uint64_t word)
 
 bool lead_store_timeline(struct archive *a)
 {
+    const struct manifest_members members = a->root->stored.members;
     return !a->root->host.standing || (store_word(a, WORD_FILE_TIMELINE, a->root->timeline) &&
+                                       store_word(a, WORD_FILE_MEMBERS, members.present) &&
+                                       store_word(a, WORD_FILE_FORGOTTEN, members.forgotten) &&
                                        store_word(a, WORD_FILE_RESTORERS, archive_restorers(a->root)));
 }
 
@@ -492,6 +495,7 @@ static bool take_for_import(struct archive *a)
         propose_option(a);
         a->timeline = timeline_draw(a->ticket, 0);
         a->stored.generation = (struct manifest_generation){}; /* or they would restore their shares */
+        a->stored.members = (struct manifest_members){};
         if (!lead_claim(a, false)) continue;
         if (a->stored.head.image_count) member_warn_of_replacement(a, 0);
         return true;

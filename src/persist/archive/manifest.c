@@ -11,7 +11,7 @@
 #define MAGIC 0x72616677u /* "wfar" */
 
 /* The numbers of the parts of chain 0. */
-enum { PART_CLUSTER, PART_SHARES, PART_OPTIONS };
+enum { PART_CLUSTER, PART_SHARES, PART_OPTIONS, PART_MEMBERS };
 #define SHARES_BYTES (sizeof(struct manifest_generation) + sizeof(struct manifest_share))
 
 _Static_assert(sizeof(struct manifest_envelope) == 16 && sizeof(struct manifest_part) == 48 &&
@@ -179,10 +179,17 @@ static size_t options_bytes(const struct manifest *manifest)
                                                           : 0;
 }
 
-static void write_options(const struct manifest *manifest, uint8_t *at)
+static size_t members_bytes(const struct manifest *manifest)
 {
-    const uint32_t bytes = sizeof manifest->options;
-    if (options_bytes(manifest)) memcpy(begin_special(at, PART_OPTIONS, bytes), &manifest->options, bytes);
+    return manifest->members.present ? sizeof(struct manifest_part) + sizeof manifest->members : 0;
+}
+
+/* `bytes` includes the header. 0: it is left out. */
+static void write_special(uint8_t *at, uint64_t number, const void *data, size_t bytes)
+{
+    if (!bytes) return;
+    bytes -= sizeof(struct manifest_part);
+    memcpy(begin_special(at, number, (uint32_t)bytes), data, bytes);
 }
 
 /* Takes the part of chain 0 with this number off `parts`. False: it is not there, and `data` is empty. */
@@ -221,7 +228,7 @@ size_t manifest_bytes(const struct manifest *manifest)
     const size_t cluster = cluster_bytes(manifest);
     return sizeof(struct manifest_envelope) + sizeof *head + images_bytes(head) + spans_bytes(head) +
            shares_bytes(manifest) + (cluster ? sizeof(struct manifest_part) + cluster : 0) +
-           options_bytes(manifest);
+           options_bytes(manifest) + members_bytes(manifest);
 }
 
 void manifest_write(const struct manifest *manifest, uint8_t *object)
@@ -234,7 +241,9 @@ void manifest_write(const struct manifest *manifest, uint8_t *object)
     at += sizeof *head + images_bytes(head) + spans_bytes(head);
     write_shares(manifest, at);
     write_cluster(manifest, at + shares_bytes(manifest));
-    write_options(manifest, object + manifest_bytes(manifest) - options_bytes(manifest));
+    at = object + manifest_bytes(manifest) - members_bytes(manifest);
+    write_special(at - options_bytes(manifest), PART_OPTIONS, &manifest->options, options_bytes(manifest));
+    write_special(at, PART_MEMBERS, &manifest->members, members_bytes(manifest));
 }
 
 bool manifest_read(struct slice *body, struct manifest *manifest)
@@ -244,11 +253,12 @@ bool manifest_read(struct slice *body, struct manifest *manifest)
         head.span_count > MANIFEST_SPANS_MAX || (head.packs && !head.span_count) ||
         body->len < images_bytes(&head) + spans_bytes(&head))
         return false;
-    struct slice tables = *body, shares, cluster, options;
+    struct slice tables = *body, shares, cluster, options, members;
     take(body, NULL, images_bytes(&head) + spans_bytes(&head));
     if (take_special(body, PART_SHARES, &shares) && shares.len != SHARES_BYTES) return false;
     if (!take_cluster(body, &cluster)) return false;
     if (take_special(body, PART_OPTIONS, &options) && options.len != sizeof manifest->options) return false;
+    if (take_special(body, PART_MEMBERS, &members) && members.len != sizeof manifest->members) return false;
     if (!manifest) return true;
     manifest->head = head;
     take(&tables, manifest->images, images_bytes(&head));
@@ -257,6 +267,7 @@ bool manifest_read(struct slice *body, struct manifest *manifest)
     manifest->share = (struct manifest_share){0};
     manifest->options = (struct manifest_options){};
     take(&options, &manifest->options, sizeof manifest->options);
+    take(&members, &manifest->members, sizeof manifest->members);
     take(&shares, &manifest->generation, sizeof manifest->generation);
     take(&shares, &manifest->share, sizeof manifest->share);
     if (!take(&cluster, &manifest->cluster, sizeof manifest->cluster)) return true;
@@ -274,6 +285,7 @@ void manifest_copy(struct manifest *to, const struct manifest *from)
     to->generation = from->generation;
     to->share = from->share;
     to->options = from->options;
+    to->members = from->members;
     coverage_copy(&to->coverage, &from->coverage);
 }
 
@@ -281,6 +293,7 @@ void manifest_forget_cluster(struct manifest *manifest)
 {
     manifest->cluster = (struct manifest_cluster){0};
     manifest->generation = (struct manifest_generation){0};
+    manifest->members = (struct manifest_members){};
     manifest->coverage.count = 0;
 }
 

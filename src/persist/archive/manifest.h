@@ -12,7 +12,7 @@
  *
  * A cluster's manifests have one more part before the others: struct manifest_cluster and the coverage's
  * entries, not compressed. Its chain is 0, so release 0.1.0 passes over it. So do releases before 0.6.0 with
- * the next, number 2, which is struct manifest_options.
+ * the next two: number 2 is struct manifest_options, and number 3 struct manifest_members.
  *
  * A cluster with a replication factor has no node with all the data. Each member then writes a *share*, which
  * is an archive of its own under a prefix, and the shares of one *generation* belong together:
@@ -164,6 +164,11 @@ struct manifest_options {
     struct manifest_option pending; /* the same for the writer's data, which may not be that state yet */
 };
 
+/* The writer's member table, with a bit for each node ID. All zeros: it is alone, or runs 0.5.0 or older. */
+struct manifest_members {
+    uint64_t present, forgotten;
+};
+
 struct manifest {
     uint64_t number; /* 0: there is none */
     struct manifest_head head;
@@ -173,6 +178,7 @@ struct manifest {
     struct manifest_generation generation;
     struct manifest_share share;
     struct manifest_options options;
+    struct manifest_members members;
     struct coverage coverage; /* no less than the newest state that can be restored */
 };
 

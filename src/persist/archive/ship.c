@@ -325,6 +325,7 @@ static bool commit(struct archive *a)
     bool is_news = has_image || memcmp(&next->head, &a->stored.head, sizeof next->head) != 0 ||
                    memcmp(&next->generation, &a->stored.generation, sizeof next->generation) != 0 ||
                    memcmp(&next->options, &a->stored.options, sizeof next->options) != 0 ||
+                   memcmp(&next->members, &a->stored.members, sizeof next->members) != 0 ||
                    memcmp(&next->share, &a->stored.share, sizeof next->share) != 0;
     if (!(is_news ? lead_commit(a) : lead_keep(a))) return false;
     if (a->chain == CHAIN_FOLLOWS && next->head.end.segment) keep_from(a, next->head.end.segment);
@@ -450,6 +451,9 @@ void ship_note_standing(struct archive *a, const struct archive_standing *standi
     a->next.head.lineage = standing->lineage;
     a->next.head.flags = standing->is_cut_off ? MANIFEST_CUT_OFF : 0;
     a->next.cluster.writer_timeline = standing->timeline;
+    if (a == a->root)
+        a->next.members =
+            (struct manifest_members){standing->members | standing->presumed, standing->removed};
 }
 
 static bool is_no_longer_whole(const struct archive *a)

@@ -205,8 +205,7 @@ def a_restored_node_without_other_seeds_replaces_no_increment(t):
     with cluster:
         cluster.first = [1]
         cluster.add(1, *HASTY)
-        says(cluster.nodes[1], b'Node 2: It was a member before a restore, and has not returned')
-        cluster.wait_stable()
+        says(cluster.nodes[1], b'Node 2: It was a member before the restore')
         increment(cluster, 1, 100)
         cluster.nodes[2] = survivor.start()
         cluster.settle()
@@ -226,6 +225,33 @@ def a_restored_node_without_other_seeds_keeps_a_deletion_for_a_member_that_dials
         cluster.settle()
         cluster.wait_stable()
         equal([call(s, 'GET', 'deleted') for s in cluster.nodes.values()], [b'10'] * 2)
+
+
+@suite.test
+def a_restored_cluster_waits_for_the_members_that_were_not_forgotten(t):
+    """Node 2 has never written, so only the archive names it. The data names node 3, which was forgotten."""
+    bucket = Bucket(t, *LEASE)
+    with Cluster(t, 3, args=PATIENT, each=lambda node: bucket.args if node == 1 else ()) as cluster:
+        cluster.call(3, 'INCR', 'counter')
+        cluster.wait_stable()
+        cluster.lose(3)
+        cluster.call(1, 'CLUSTER', 'FORGET', 3)
+        cluster.wait_stable()
+        shipped(cluster.nodes[1])
+        cluster.nodes[1].stop(keeps_dir=True)
+        cluster.lose(2)
+        cluster.first = [1]
+        for _ in range(2):      # the second time from what the restored node has archived
+            cluster.lose(1)
+            s = cluster.add(1, *HASTY)
+            says(s, b'Node 2: It was a member before the restore')
+            true(b'Node 3: It was a member' not in s.log(), s.log_tail())
+            call(s, 'INCR', 'counter')
+            shipped(s)
+        cluster.restart()
+        wait_until(lambda: cluster.info(1)['cluster_horizon_held_by'] == '2', 60, 'it still waits for node 2')
+        equal(call(cluster.add(2), 'DEL', 'counter'), 1)    # it has no archive, and must not wait for node 3 either
+        cluster.wait_stable()
 
 
 @suite.test

@@ -372,36 +372,39 @@ static void a_new_rule_waits_for_a_seed_that_may_be_older(void **state)
     assert_int_equal(member_table_protocol(&membership_status(m)->table), PROTOCOL_OLDEST + 3);
 }
 
-/* Lets time pass on a node whose data names node 3. Returns how often it has said that it gives that up. */
-static unsigned wait_for_writer(int seconds)
+/* Lets time pass on a node whose data names node 3. */
+static void wait_for_writer(int seconds)
 {
-    unsigned reports = 0;
     for (int i = 0; i < seconds; i++) {
         now_ms += 1000;
         STEP(.kind = ON_TICK, .writers = 1 << 3);
-        for (unsigned e = 0; e < effects.count; e++)
-            reports += effects.list[e].kind == DO_REPORT && effects.list[e].cause == CAUSE_PRESUMED_GONE &&
-                       effects.list[e].node == 3;
     }
-    return reports;
 }
 
-static void a_writer_that_is_no_seed_gets_time_to_dial(void **state)
+static void a_writer_is_awaited_until_it_is_forgotten(void **state)
 {
-    assert_int_equal(wait_for_writer(29), 0);
+    wait_for_writer(1000);
     assert_int_equal(membership_status(m)->members, 1 << 1 | 1 << 3);
-    assert_int_equal(wait_for_writer(10), 1);
+    STEP(.kind = ON_FORGET, .node = 3, .writers = 1 << 3);
+    wait_for_writer(1);
     assert_int_equal(membership_status(m)->members, 1 << 1);
 }
 
-static void a_writer_that_is_a_seed_is_awaited_until_it_is_forgotten(void **state)
+static void the_archive_says_which_members_are_awaited(void **state)
 {
-    start_later_version(1);
-    assert_int_equal(wait_for_writer(100), 0);
-    assert_int_equal(membership_status(m)->presumed, 1 << 3);
-    STEP(.kind = ON_FORGET, .node = 3, .writers = 1 << 3);
-    assert_int_equal(wait_for_writer(1), 0);
-    assert_int_equal(membership_status(m)->presumed, 0);
+    membership_destroy(m);
+    m = membership_create(&(struct membership_options){.origin = SELF, .cluster_id = 1, .databases = 16});
+    STEP(.kind = ON_LOADED, .archived_members = 1 << 1 | 1 << 2, .archived_forgotten = 1 << 3);
+    wait_for_writer(1000);
+    assert_int_equal(membership_status(m)->members, 1 << 1 | 1 << 2);
+    assert_int_equal(membership_status(m)->forgotten, 1 << 3);
+
+    /* Node 3 has come back after the archive's last state. */
+    struct member_table table = membership_status(m)->table, returned = {};
+    uint8_t bytes[MEMBER_TABLE_BYTES_MAX];
+    returned.entries[3] = (struct member_entry){.version = 1, .origin = 0x303};
+    member_table_join(&table, (struct slice){(const char *)bytes, member_table_encode(&returned, bytes)});
+    assert_int_equal(member_table_nodes(&table), 1 << 1 | 1 << 3);
 }
 
 /* Starts with a saved table that names node 2, which refuses the first dial as a node of 0.2.0 does. */
@@ -523,8 +526,8 @@ int main(void)
         TEST(a_new_rule_starts_when_all_members_have_it_and_stays),
         TEST(a_deferred_rule_is_usable_but_required_only_after_its_first_use),
         TEST(a_new_rule_waits_for_a_seed_that_may_be_older),
-        TEST(a_writer_that_is_no_seed_gets_time_to_dial),
-        TEST(a_writer_that_is_a_seed_is_awaited_until_it_is_forgotten),
+        TEST(a_writer_is_awaited_until_it_is_forgotten),
+        TEST(the_archive_says_which_members_are_awaited),
         TEST(the_start_wait_begins_when_the_last_old_member_stops),
         TEST(peers_are_told_to_refuse_old_members_only_once_the_node_serves),
         TEST(a_forgotten_old_member_is_not_awaited),

@@ -204,6 +204,7 @@ static void a_generation_is_kept_like_a_snapshot_and_needs_version_2(void **stat
     m->generation = (struct manifest_generation){.id = 40, .members = 6, .restorers = 2};
     m->cluster.writer_timeline = 9;
     m->options.pending = (struct manifest_option){7, 8};
+    m->members = (struct manifest_members){.present = 6, .forgotten = 8};
     assert_true(manifest_needs_generation(m, 40) && !manifest_is_generation_complete(m));
     manifest_complete_generation(m, 5000);
     assert_true(manifest_is_generation_complete(m) && m->cluster.timeline == 9);
