@@ -74,7 +74,7 @@ $(OUT)/weft-tune: $(filter-out %/__pycache__,$(wildcard tools/tune/*)) | deps
 	    lambda path: str(path.parent) == "tune" and path.suffix != "")'
 
 # The simulator wraps the allocator to count each node's memory (sim/host/heap.h).
-HEAP := malloc calloc realloc free sim_content_write
+HEAP := malloc calloc realloc free malloc_trim mallopt sim_content_write
 $(OUT)/weft-sim: LDLIBS += $(HEAP:%=-Wl,--wrap=%)
 # It also observes evictions in a cluster (sim/oracle/evictions.c).
 $(OUT)/weft-sim: LDLIBS += -Wl,--wrap=durable_log_eviction,--wrap=durable_log_failure,--wrap=evicted_settle

@@ -46,7 +46,7 @@ PURE_HEADERS = set('''
     openssl/sha.h pcre2.h libstemmer.h utf8proc.h
 '''.split())
 PURE_SYMBOLS = set('''
-    malloc calloc realloc free aligned_alloc malloc_trim
+    malloc calloc realloc free aligned_alloc
     memchr memcmp memcpy memmem memmove mempcpy memrchr memset rawmemchr
     strcasecmp strcat strchr strchrnul strcmp strcpy strcspn strdup strlen strncasecmp strncat strncmp strncpy strndup
     strnlen strpbrk strrchr strspn strstr strtod strtol strtold strtoll strtoul strtoull strcasestr

@@ -99,6 +99,20 @@ void __wrap_free(void *block)
     __real_free(head ? (void *)head : block);
 }
 
+/* All nodes share the simulator's heap, so none may tune it, or see what that costs. */
+int __wrap_malloc_trim(size_t pad);
+int __wrap_mallopt(int parameter, int value);
+
+int __wrap_malloc_trim(size_t pad)
+{
+    return 0;
+}
+
+int __wrap_mallopt(int parameter, int value)
+{
+    return 1;
+}
+
 /* A blocking write runs in a node's turn, but what the simulated disk keeps is not that node's memory. */
 void __real_sim_content_write(struct sim_content *content, const void *data, size_t len, uint64_t offset);
 void __wrap_sim_content_write(struct sim_content *content, const void *data, size_t len, uint64_t offset);

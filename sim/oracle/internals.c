@@ -181,6 +181,7 @@ void process_check_memory(struct process *process)
     const struct node *node = process->node;
     int64_t sum =
         atomic_load(&node->startup_bytes) + atomic_load(&node->listening_bytes) + script_bytes(process);
+    sum += atomic_load(&node->pool.socket_bytes) + atomic_load(&node->pool.metadata_bytes);
     int64_t used = atomic_load(&node->budget.used_bytes) + uncounted_bytes(process);
     for (int i = 0; i < PARTITION_COUNT; i++) {
         const struct partition *partition = node->partitions[i];

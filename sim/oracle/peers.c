@@ -371,9 +371,11 @@ static void check_bounds(struct process *process, struct watch *watch, int64_t p
     const uint64_t limit = (uint64_t)atomic_load(&cluster->backlog_limit);
     const bool is_over = atomic_load(&cluster->side_bytes) > limit;
     const uint64_t awaited = atomic_load(&cluster->away) & ~atomic_load(&cluster->silent);
+    if (atomic_load(&cluster->silent) & ~atomic_load(&cluster->away))
+        run_fail(process->run, ORACLE_MEMORY, NULL, "node %d compacts without a member in reach", process->index);
     for (int node = 1; node <= process->run->plan.nodes; node++) {
         watch->held_us[node] = is_over && awaited >> node & 1 ? watch->held_us[node] + passed_us : 0;
-        if (watch->held_us[node] > SILENCE_US)
+        if (watch->held_us[node] > SILENCE_US + (int64_t)process->run->plan.start_wait_ms * 1000)
             run_fail(process->run, ORACLE_MEMORY, NULL,
                      "node %d: the side tables are larger than the backlog, and still wait for node %d",
                      process->index, node - 1);

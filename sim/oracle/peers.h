@@ -5,7 +5,7 @@
  *    counted twice, and nothing deleted returns. Nodes with the same vector show the same.
  *  - A member that reaches nobody serves after cluster-start-wait-ms. None ever stops serving.
  *  - The replication logs stay within the backlog size. If the side tables outgrow it, compaction stops waiting
- *    for the members that are away.
+ *    for the members that are away, and never for others.
  *
  * When faults have ended and nobody writes:
  *  - All have the same vectors, values and digests, and crdt_verify() passes.

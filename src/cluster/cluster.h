@@ -301,7 +301,7 @@ struct cluster {
     _Atomic unsigned protocol;     /* member_table_protocol() */
     struct cluster_member nodes[ORIGIN_NODES];
     _Atomic uint64_t backlog_bytes, side_bytes, side_records;
-    _Atomic bool has_full_metadata; /* clients' writes wait: stream/metadata.h */
+    _Atomic uint64_t maxmemory_bytes;
     _Atomic int64_t staged_bytes,
         parcel_bytes;                /* of repairs: waiting for their join; in partitions' inboxes */
     _Atomic int64_t unwritten_bytes; /* of `staged_bytes`: waiting for the disk */
@@ -340,9 +340,10 @@ struct cluster_host {
     void (*say)(void *context, enum config_log level, const char *sentence);
     /* Does this node lack some of the cluster's keys, and which partitions has it whole? */
     void (*set_extent)(void *context, bool is_share, const struct bitmap256 *whole);
-    int64_t (*used_bytes)(void *context);                           /* that count towards maxmemory */
-    int64_t (*room_bytes)(void *context);                           /* resident_room_bytes() */
-    bool (*is_loading)(void *context);                              /* a LOAD keeps clients out. Any thread */
+    int64_t (*used_bytes)(void *context);                   /* that count towards maxmemory */
+    int64_t (*room_bytes)(void *context);                   /* pool_room_bytes() */
+    void (*charge_metadata)(void *context, uint64_t bytes); /* so much of it counts towards maxmemory */
+    bool (*is_loading)(void *context);                      /* a LOAD keeps clients out. Any thread */
     uint64_t (*partition_bytes)(void *context, unsigned partition); /* about now, and without home keys */
     /* Makes all ended operations as durable as this node keeps anything. Returns a ticket to look at. */
     uint64_t (*ask_to_store)(void *context);

@@ -167,7 +167,7 @@ static void cluster_publish_members(struct cluster_thread *t)
     atomic_store(&cluster->presumed, t->status->presumed);
     atomic_store(&cluster->crdt.has_new_member_table, !t->status->is_returning);
     bool is_news = atomic_exchange(&cluster->members, t->status->members) != t->status->members;
-    is_news |= atomic_exchange(&cluster->silent, t->status->silent) != t->status->silent;
+    is_news |= atomic_exchange(&cluster->silent, t->status->silent & away) != (t->status->silent & away);
     is_news |= atomic_exchange(&cluster->away, away) != away;
     if (!is_news) return;
     atomic_fetch_add(&cluster->members_round, 1);

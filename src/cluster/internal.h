@@ -334,7 +334,6 @@ struct cluster_thread {
     struct home_thread *home;
     struct hot_state *hot;
     struct lag_state *lag;
-    struct metadata_state *metadata;
     struct missed_state *missed;
     struct newcomer *newcomer;
     struct partials *partials;

@@ -237,7 +237,8 @@ static void publish_memory(struct cluster_thread *t)
                  links + transit_kept_bytes(t) + partials_memory_bytes(t) + routes_kept_bytes(t));
     atomic_store(&cluster->side_bytes, bytes);
     atomic_store(&cluster->side_records, records);
-    atomic_store(&cluster->crdt.is_short_of_room, bytes > (uint64_t)atomic_load(&cluster->backlog_limit) / 2);
+    atomic_store(&cluster->crdt.is_short_of_room,
+                 bytes > cluster_full_allowance(cluster, ALLOWANCE_METADATA));
 }
 
 static void status_publish_rest(struct cluster_thread *t)

@@ -7,6 +7,7 @@
 
 /* Each thread's heap keeps free memory at its end, to save page faults. This limits how much. */
 void io_heap_keep(uint64_t bytes);
+int64_t io_heap_trim(void); /* returns the other free pages to the kernel. The result: microseconds spent */
 
 #define IO_HEAP_CHUNK (64U << 10) /* a multiple of any page size */
 

@@ -16,7 +16,6 @@ enum change_queue {
     QUEUE_REPLICAS, /* the stream for Redis replicas, on its way to the backlog or its file */
     QUEUE_FRAMES,   /* a member's changes and messages, until the cluster thread has made frames of them */
     QUEUE_HOME_LOG, /* the home's entries, until that thread has taken them */
-    QUEUE_METADATA, /* what a member remembers of its changes, until it is compacted */
     QUEUE_EVICTION, /* memory above maxmemory */
     QUEUE_PAGES,    /* freed pages, until the helper thread has returned them to the kernel */
     QUEUE_COUNT

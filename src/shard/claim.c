@@ -2,8 +2,8 @@
 #include "shard/claim.h"
 
 #include "base/shares.h"
+#include "io/heap.h"
 #include "shard/internal.h"
-#include "shard/resident.h"
 #include "shard/take.h"
 
 #define STALL_US  2000000 /* without progress: locks or pins keep what seemed evictable */
@@ -102,7 +102,7 @@ static enum outcome make_room(struct shard *shard, const struct bitmap256 *held,
     if (missing <= 0) {
         raise_claim(shard, claim, claim->needed_bytes, -step); /* others keep some room */
         if (missing > -claim_exempt_bytes(shard))
-            resident_trim_heap(); /* earlier buffers have used that share too */
+            io_heap_trim(); /* earlier buffers have used that share too */
         claim->fits = true;
         claim->progress_us = shard->now_monotonic_us;
         return FITS;

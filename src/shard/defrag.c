@@ -6,7 +6,7 @@
  * proportion to what has become unused since the last one. That is counted in objects and not in time, so it
  * also holds on a machine that is short of CPU time.
  *
- * A node that is short of room (resident.h) lowers the allowance, and pauses while the pages that it has
+ * A node whose pool has no room (pool.h) lowers the allowance, and pauses while the pages that it has
  * emptied are still resident. Writes then wait until the delayed work has been done.
  *
  * Tests: test/blackbox/memory/eviction_test.py, resident_test.py. */
@@ -14,7 +14,7 @@
 
 #include "base/shares.h"
 #include "shard/backpressure.h"
-#include "shard/resident.h"
+#include "shard/pool.h"
 #include "shard/take.h"
 
 #define LOOK_US       5000       /* between two sums, while the slabs are within the allowance */
@@ -23,13 +23,6 @@
 #define WORK_MIN      512U       /* reduces a surplus that no longer grows */
 #define WORK_MAX      (1U << 17) /* for a shard that has slept while the surplus grew */
 #define STEP_WORK     128U       /* objects for which a partition is locked at a time */
-
-uint64_t defrag_unused_bytes(const struct shard *shard)
-{
-    uint64_t bytes = 0;
-    KEYSPACE_EACH(partition, shard->node->partitions) bytes += partition_unused_hint(partition);
-    return bytes;
-}
 
 /* True: the partition needs another step. */
 static bool step(struct shard *shard, struct partition *partition)
@@ -49,7 +42,7 @@ static bool compact(struct shard *shard, uint64_t work)
     struct shard_defrag *own = &shard->defrag;
     const unsigned count = keyspace_count(shard->node->partitions);
     for (uint64_t done = 0, finished = 0; done < work && finished < count; done += STEP_WORK) {
-        if (resident_waits_for_pages(shard)) return false;
+        if (pool_waits_for_pages(shard)) return false;
         if (step(shard, keyspace_at(shard->node->partitions, own->cursor % count))) continue;
         own->cursor++;
         finished++;
@@ -59,8 +52,10 @@ static bool compact(struct shard *shard, uint64_t work)
 
 static uint64_t surplus_bytes(const struct shard *shard)
 {
-    const uint64_t allowed = resident_share_bytes(shard, SHARE_UNUSED_PAGES);
-    const uint64_t unused = defrag_unused_bytes(shard);
+    const uint64_t allowed = pool_share_bytes(shard, SHARE_UNUSED_PAGES);
+    uint64_t unused = 0;
+    KEYSPACE_EACH(partition, shard->node->partitions) unused += partition_unused_hint(partition);
+    atomic_store_explicit(&shard->node->pool.unused_bytes, (int64_t)unused, memory_order_relaxed);
     return unused > allowed ? unused - allowed : 0;
 }
 
@@ -86,6 +81,6 @@ static bool keep_up(struct shard *shard)
 void defrag_step(struct shard *shard)
 {
     const bool is_due = shard->config.maxmemory_bytes && shard->now_monotonic_us >= shard->defrag.look_us;
-    const bool waits = (UNLIKELY(is_due) && !keep_up(shard)) || resident_waits_for_pages(shard);
+    const bool waits = (UNLIKELY(is_due) && !keep_up(shard)) || pool_waits_for_pages(shard);
     backpressure_set(shard, QUEUE_PAGES, waits ? QUEUE_STOPS_ALL : QUEUE_HAS_ROOM);
 }

@@ -563,8 +563,7 @@ void memory_free(struct shard *shard, int64_t slice_us);   /* once per turn: lar
 void memory_tell_deadlines(struct shard *shard);           /* to those who keep house */
 
 /* ---- defrag.c ---- */
-void defrag_step(struct shard *shard);                   /* at the end of each iteration; sets QUEUE_PAGES */
-uint64_t defrag_unused_bytes(const struct shard *shard); /* in the resident pages of all slabs */
+void defrag_step(struct shard *shard); /* at the end of each iteration; sets QUEUE_PAGES */
 
 /* ---- listen.c ---- */
 enum shard_door_kind listen_door_kind(const struct shard *shard, const void *accept_user);

@@ -25,7 +25,7 @@
 #include "base/mutant.h"
 #include "base/shares.h"
 #include "shard/backpressure.h"
-#include "shard/resident.h"
+#include "shard/pool.h"
 #include "store/hidden.h"
 #include "store/home.h"
 #include "store/usage.h"
@@ -336,7 +336,7 @@ enum memory_room memory_make_room(struct shard *shard, uint16_t *busy)
     shard->is_making_room = false;
     shard->shown = shown;
     if (room == MEMORY_ROOM && falls_behind(shard)) backpressure_raise(shard, QUEUE_EVICTION);
-    if (resident_waits_for_pages(shard)) backpressure_raise(shard, QUEUE_PAGES);
+    if (pool_waits_for_pages(shard)) backpressure_raise(shard, QUEUE_PAGES);
     return room;
 }
 
@@ -446,7 +446,7 @@ void memory_decay(struct shard *shard)
 void memory_decay_step(struct shard *shard)
 {
     unsigned first, end;
-    if (resident_waits_for_pages(shard)) shard->compact_slices = 0; /* until the next tick */
+    if (pool_waits_for_pages(shard)) shard->compact_slices = 0; /* until the next tick */
     uint32_t slice = shard->compact_slices ? COMPACT_SLICE : 0;
     if (slice) shard->compact_slices--;
     shard_share(shard, &first, &end);

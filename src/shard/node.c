@@ -6,7 +6,7 @@
 #include "acl/acl.h"
 #include "script/script.h"
 #include "shard/hooks.h"
-#include "shard/resident.h"
+#include "shard/pool.h"
 
 struct node *node_create(const struct node_host *host, const struct service *const *services,
                          const struct config *config, const struct slab_memory *memory,
@@ -29,7 +29,7 @@ struct node *node_create(const struct node_host *host, const struct service *con
     atomic_init(&node->shard_count, (uint16_t)config->shards);
     node->partition_array = aligned_alloc(64, PARTITION_COUNT * sizeof *node->partition_array);
     for (int i = 0; i < SHARDS_MAX; i++) atomic_init(&node->doors[i].next_expiry_ms, INT64_MAX);
-    atomic_init(&node->resident.ceiling_bytes, RESIDENT_AMPLE_BYTES);
+    atomic_init(&node->pool.ceiling_bytes, POOL_AMPLE_BYTES);
     node->acl = acl_create((struct slice){config->requirepass.ptr, config->requirepass.len});
     if (!node->acl || !tracking_create(node)) {
         node_destroy(node);
@@ -71,7 +71,12 @@ void node_count_memory(struct node *node, int64_t bytes)
 
 int64_t node_memory(const struct node *node)
 {
-    int64_t bytes = atomic_load_explicit(&node->budget.used_bytes, memory_order_relaxed);
+    return atomic_load_explicit(&node->budget.used_bytes, memory_order_relaxed) + node_buffered_bytes(node);
+}
+
+int64_t node_buffered_bytes(const struct node *node)
+{
+    int64_t bytes = 0;
     for (const struct service *const *at = node->services; *at; at++)
         if ((*at)->buffered_bytes) bytes += (*at)->buffered_bytes(node);
     return bytes;

@@ -149,12 +149,14 @@ struct budget {
     _Atomic int64_t peak_bytes;    /* the most that was seen, about every 100 ms and by every INFO */
 };
 
-/* See resident.h. The members that are not atomic belong to the shard that is measuring. */
-struct resident {
-    _Alignas(64) _Atomic int64_t look_us; /* monotonic: the next measurement; INT64_MAX during one */
-    _Atomic int64_t ceiling_bytes;        /* for the budget's use and freed pages together */
-    int64_t unexplained_bytes;            /* the least since the last trim */
-    int64_t may_trim_us;                  /* monotonic */
+/* See pool.h. The members that are not atomic belong to the shard that is counting. */
+struct pool {
+    _Alignas(64) _Atomic int64_t count_us;        /* monotonic: the next count; INT64_MAX during one */
+    _Atomic int64_t ceiling_bytes;                /* for the budget's use and freed pages together */
+    _Atomic int64_t unused_bytes;                 /* in the pages of all slabs (defrag.c) */
+    _Atomic int64_t socket_bytes, metadata_bytes; /* beyond their allowances: part of the budget's use */
+    int64_t least_bytes;                          /* of all that is counted, since the last trim */
+    int64_t may_trim_us;                          /* monotonic */
 };
 
 /* What others tell a shard without a message. */
@@ -270,7 +272,7 @@ struct node {
     struct ring *rings[SHARDS_MAX][SHARDS_MAX]; /* [from][to] */
     struct node_door doors[SHARDS_MAX];
     struct budget budget;
-    struct resident resident;
+    struct pool pool;
     _Alignas(64) struct usage_decay usage_decay;
     /* Who listens (topic.h): by partition, and in the last place those that belong to all; patterns. */
     struct chain topics[PARTITION_COUNT + 1], patterns;
@@ -381,6 +383,7 @@ static inline void node_knock_at(struct node *node, uint16_t shard)
 void node_count_memory(struct node *node, int64_t bytes);
 /* All that is in use: the budget's, and the buffers of services, which are no reason to evict. */
 int64_t node_memory(const struct node *node);
+int64_t node_buffered_bytes(const struct node *node); /* its part that does not count towards maxmemory */
 /* The wall clock, as services correct it: a cluster has a time of its own. Any thread, with its own `io`. */
 int64_t node_time_us(const struct node *node, struct io *io);
 

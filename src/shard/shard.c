@@ -1,6 +1,6 @@
 /* The shard actor's life and its turn. */
 #include "shard/backpressure.h"
-#include "shard/resident.h"
+#include "shard/pool.h"
 #include "shard/clients/console.h"
 #include "shard/clients/input_flow.h"
 #include "shard/disk_wait.h"
@@ -439,7 +439,7 @@ bool shard_get_up(struct shard *shard, int64_t until_us)
     if (UNLIKELY(shard->tracking.is_due)) tracking_step(shard);
     if (UNLIKELY(shard->posted)) mail_wake_readers(shard); /* who keeps house may have served somebody */
     if (UNLIKELY(shard->decays_left)) memory_decay_step(shard);
-    resident_step(shard);
+    pool_step(shard);
     defrag_step(shard);
     cron(shard);
     meter_turn_end(shard);

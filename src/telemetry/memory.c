@@ -24,6 +24,7 @@ void memory_figures_take(struct memory_figures *m, const struct node *node, cons
     m->log = (uint64_t)persist_buffered_bytes(node);
     m->backlog = followers_memory(node);
     m->cluster = node->cluster ? cluster_memory_bytes(node->cluster) : 0;
+    m->uncounted = m->log + m->backlog + above(m->cluster, (uint64_t)atomic_load(&node->pool.metadata_bytes));
     m->cluster_links = node->cluster ? atomic_load(&node->cluster->link_bytes) : 0;
     m->clients = total->client_bytes + total->retired_bytes;
     m->scripts = atomic_load(&node->script_bytes);

@@ -17,6 +17,7 @@ struct memory_figures {
     uint64_t overhead;                   /* startup, clients, tables */
     uint64_t dataset;                    /* used - overhead */
     uint64_t active;                     /* used, with what the slabs hold beyond it */
+    uint64_t uncounted;                  /* the part of `used` that does not count towards maxmemory */
     uint64_t resident;                   /* of the process, as the system counts it */
     uint64_t peak;                       /* most that was used */
     double dataset_percent, peak_percent;

@@ -182,6 +182,13 @@ class Cluster:
             c('DEL', 'ballast')
         wait_until(lambda: int(self.info(node)['cluster_backlog_bytes']) <= 1 << 20, 10, 'the backlog is cut')
 
+    def overflow_metadata(self, node):
+        """Edits strings until the metadata exceeds a cluster-backlog-size of 1mb. Returns their keys."""
+        keys = ['edited:%d:%d' % (node, i) for i in range(100)]
+        with self.nodes[node].conn() as c:
+            c.pipeline([('SETRANGE', key, 0, 'x' * 1000) for key in keys] * 15)
+        return keys
+
     def repairs(self, node):
         """How many it has completed since its start."""
         return int(self.info(node)['cluster_copies_taken'])

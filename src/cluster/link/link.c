@@ -18,7 +18,7 @@
  *
  * A node that cannot apply changes as fast as they come is *crowded*. It asks its peers to hold
  * CHANNEL_STREAM, and keeps reading the other channels. It stops reading a link only if IN_FLIGHT_MAX more
- * has come on that channel, or more than the node has room for. */
+ * has come on that channel, or more than both its reserve and the room in the pool. */
 #include "cluster/internal.h"
 
 #include <errno.h>
@@ -577,8 +577,9 @@ void link_set_crowded(struct cluster_link *link, bool is_crowded)
     const struct cluster_host *host = &link->thread->host;
     const int64_t in_flight = (int64_t)(bytes - link->crowded_at_bytes);
     const bool has_room =
-        in_flight <= IN_FLIGHT_MAX && (!in_flight || in_flight <= host->room_bytes(host->context));
-    set_paused(link, is_crowded && !has_room);
+        in_flight <= (int64_t)cluster_full_allowance(link->thread->shared, ALLOWANCE_REPORTS) ||
+        in_flight <= host->room_bytes(host->context);
+    set_paused(link, is_crowded && (!has_room || in_flight > IN_FLIGHT_MAX));
 }
 
 /* ---- completions ---- */

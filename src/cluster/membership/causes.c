@@ -38,8 +38,7 @@ static const char *const texts[CAUSE_COUNT] = {
                           "Set it, and restart the node"),
     [CAUSE_SILENT_MEMBER] =
         ("It confirms no changes, and their metadata has outgrown its part of cluster-backlog-size, so "
-         "compaction goes on without it. If it is linked, one of the two only has to catch up. If it is "
-         "gone, bring it back, or use CLUSTER FORGET"),
+         "compaction goes on without it while it is unreachable. Bring it back, or use CLUSTER FORGET"),
     [CAUSE_PRESUMED_MEMBER] =
         ("It was a member before the restore, so compaction waits for it. Start it, check "
          "cluster-seeds, or use CLUSTER FORGET"),

@@ -9,7 +9,7 @@ enum timeout_ms {
     STEP_MAX_MS = 1000,       /* a longer gap between steps was a pause of this process, not of its peers */
     GOSSIP_GAP_MS = 100,      /* between two tables on a link, if the table keeps changing */
     HEARTBEAT_MS = 1000,      /* the same if it does not; and between repeated claims and reports */
-    SILENCE_MS = 5000,        /* then a link is dead, a member is silent, and a seed is reported */
+    SILENCE_MS = 5000,        /* then a link is dead, and a seed is reported */
     GREETING_MS = 10000,      /* to connect and greet */
     BACKOFF_MIN_MS = 100,     /* between dials; it doubles */
     BACKOFF_MAX_MS = 2000,    /* ... up to this */
@@ -94,7 +94,7 @@ struct membership {
     uint64_t restorers;        /* those of ON_LOADED that it has not been linked with yet */
     uint64_t archived_members, archived_forgotten; /* of ON_LOADED */
     int64_t start_ends_ms, claim_after_ms, report_after_ms, behind_until_ms, anti_entropy_ms;
-    int64_t confirmed_ms[ORIGIN_NODES];
+    uint64_t heard; /* node IDs whose reports arrive, if only by a relay */
     struct member_address announced;
     char observed_host[MEMBER_ADDRESS_HOST_MAX];
     uint64_t generation, saved; /* grows with each change of the table or the state */

@@ -53,8 +53,6 @@ static void load(struct membership *m, const struct membership_event *event)
         report(m, CAUSE_BAD_SAVED_TABLE, 0, NULL);
     m->status.is_latecomer = m->status.table.cluster_id != 0;
     for (unsigned i = 0; i < m->options.seed_count; i++) m->targets[FIRST_SEED + i].reached_ms = m->now_ms;
-    /* Replaying the WAL can fill the side table, and no member has had a chance to confirm anything yet. */
-    for (unsigned node = 0; node < ORIGIN_NODES; node++) m->confirmed_ms[node] = m->now_ms;
     m->start_ends_ms = m->now_ms + m->options.start_wait_ms;
     m->restorers = event->restorers & ~node_bit(own_node(m));
     m->archived_members = event->archived_members;
@@ -316,7 +314,7 @@ static void report_each(struct membership *m, enum membership_cause cause, uint6
 static void update_status(struct membership *m)
 {
     struct membership_status *status = &m->status;
-    uint64_t nodes = member_table_nodes(&status->table), self = node_bit(own_node(m)), silent = 0;
+    uint64_t nodes = member_table_nodes(&status->table), self = node_bit(own_node(m));
     bool alone = is_alone(m, nodes);
     status->nodes = nodes;
     status->forgotten = 0;
@@ -329,8 +327,9 @@ static void update_status(struct membership *m)
     const uint64_t known = nodes | status->linked | self;
     const bool is_serving = status->state == MEMBERSHIP_SERVING;
     uint64_t members = m->has_repaired || alone ? known | status->presumed : UINT64_MAX;
-    for (unsigned node = 0; m->is_over_backlog && node < ORIGIN_NODES; node++)
-        if (has_passed(m, m->confirmed_ms[node], SILENCE_MS)) silent |= node_bit(node) & members & ~self;
+    /* Replaying the WAL can fill the side tables before any member has had a chance to link. */
+    const bool leaves_out = m->is_over_backlog && m->now_ms >= m->start_ends_ms;
+    const uint64_t silent = leaves_out ? members & ~(status->linked | m->heard | self) : 0;
     if (members != status->members || silent != status->silent) emit(m, DO_SET_MEMBERS, NULL);
     if (silent & ~status->silent) m->report_after_ms = 0;
     status->members = members;
@@ -441,13 +440,9 @@ static void handle(struct membership *m, const struct membership_event *event)
     case ON_RENUMBERED: renumber(m, event->origin); break;
     case ON_ACCEPTED: links_accept(m); break;
     case ON_TUNNEL: links_tunnel(m, event->node); break;
-    case ON_CONFIRMED:
-        CHECK(event->node < ORIGIN_NODES);
-        m->confirmed_ms[event->node] = m->now_ms;
-        break;
     case ON_SIDE_BYTES: /* It waits for all again at half the size, so that the masks do not flap. */
-        if (event->backlog_bytes) m->options.backlog_bytes = event->backlog_bytes;
-        m->is_over_backlog = event->bytes > m->options.backlog_bytes / (m->is_over_backlog ? 2 : 1);
+        m->is_over_backlog = event->bytes > event->limit_bytes / (m->is_over_backlog ? 2 : 1);
+        m->heard = event->heard;
         break;
     default: handle_link(m, event);
     }
@@ -475,7 +470,7 @@ static void check_invariants(struct membership *m)
     CHECK(status->state != MEMBERSHIP_SERVING || status->table.cluster_id);
     CHECK(!m->repair.link || m->repair.link->phase == LINK_OPEN);
     CHECK(!(status->silent & ~status->members) && !(status->silent & node_bit(own_node(m))));
-    CHECK(!status->silent || m->is_over_backlog);
+    CHECK(!(status->silent & linked) && (!status->silent || m->is_over_backlog));
 }
 
 struct membership_effects membership_step(struct membership *m, const struct membership_event *event)

@@ -46,7 +46,7 @@
  *  1. At most one link is open to an origin, and none to this node's own.
  *  2. Every route has an open link, and an origin with an open link has a route.
  *  3. At most one repair runs, over an open link.
- *  4. Compaction leaves out a member only after the side table has outgrown its part of the backlog.
+ *  4. Compaction leaves out a member only while it is away, and the side tables have outgrown their limit.
  *  5. This node raises the table's `rules` only to a protocol that all members speak, or that its data needs
  *     (protocol.h).
  *
@@ -108,7 +108,6 @@ struct membership_options {
     uint64_t cluster_id; /* used if it serves before it learns one. Not 0; let it grow with the wall clock */
     bool has_automatic_id, is_witness;
     unsigned databases;
-    uint64_t backlog_bytes;
     int64_t start_wait_ms;
     const struct member_address *seeds; /* copied */
     unsigned seed_count;
@@ -158,14 +157,13 @@ enum membership_event_kind {
     ON_REPAIR_PROGRESS, /* link */
     ON_REPAIR_DONE,     /* link */
     ON_REPAIR_FAILED,   /* link */
-    ON_CONFIRMED,       /* node: its report counts, and covers what this node had a moment ago */
-    ON_SIDE_BYTES,      /* bytes: the size of all side tables; backlog_bytes, if it has changed */
+    ON_SIDE_BYTES,      /* bytes, limit_bytes: of all side tables; heard: the nodes whose reports arrive */
 };
 
 struct membership_event {
     enum membership_event_kind kind;
     int64_t now_ms; /* monotonic; a step back counts as no time, and a leap as one second */
-    uint64_t link, origin, position, bytes, backlog_bytes;
+    uint64_t link, origin, position, bytes, limit_bytes, heard;
     uint64_t restorers; /* node IDs: it does not serve before it has had a link to each */
     /* Of ON_LOADED: node IDs, as the archive had them when this node started without data. */
     uint64_t archived_members, archived_forgotten;

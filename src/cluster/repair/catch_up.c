@@ -239,9 +239,7 @@ static void count_report(struct cluster_thread *t, struct report_check *check)
     sender->counted_round = check->report->round;
     sender->counted_roster = check->report->roster;
     check->counted_began_us = check->began_us;
-    if (!covers_recent(t, sender)) return;
-    check->confirmed_ms = check->report->clock_ms;
-    cluster_tell(t, (struct membership_event){.kind = ON_CONFIRMED, .node = sender->node});
+    if (covers_recent(t, sender)) check->confirmed_ms = check->report->clock_ms;
 }
 
 static void end_check(struct cluster_thread *t, unsigned node)

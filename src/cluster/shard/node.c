@@ -9,7 +9,7 @@
 #include "persist/wal/log.h"
 #include "shard/load_state.h"
 #include "shard/pubsub/loss.h"
-#include "shard/resident.h"
+#include "shard/pool.h"
 
 #define RUNS_ALONE                                                                                           \
     " is set but cluster-node-id is not, so this server runs alone. To join the cluster, give it an ID "     \
@@ -80,7 +80,13 @@ static int64_t used_bytes(void *context)
 
 static int64_t room_bytes(void *context)
 {
-    return resident_room_bytes(context);
+    return pool_room_bytes(context);
+}
+
+static void charge_metadata(void *context, uint64_t bytes)
+{
+    struct node *node = context;
+    pool_charge(node, &node->pool.metadata_bytes, bytes);
 }
 
 static uint64_t partition_bytes(void *context, unsigned partition)
@@ -149,6 +155,7 @@ void peers_configure(const struct node *node, const struct config *config)
     atomic_store(&cluster->vitals.busy_limit_ms, config->cluster_busy_limit_ms);
     atomic_store(&cluster->evicts,
                  config->maxmemory_bytes && config->maxmemory_policy != CONFIG_POLICY_NOEVICTION);
+    atomic_store(&cluster->maxmemory_bytes, config->maxmemory_bytes);
     atomic_store(&cluster->eviction.limit_bytes, atomic_load(&cluster->evicts) ? config->maxmemory_bytes : 0);
     atomic_store(&cluster->eviction.mode, (uint8_t)config->cluster_eviction);
     atomic_store(&cluster->eviction.hash_seed, node->hash_seed);
@@ -230,6 +237,7 @@ bool peers_open(struct node *node, const struct config *config, char *error, siz
                                 .set_extent = set_extent,
                                 .used_bytes = used_bytes,
                                 .room_bytes = room_bytes,
+                                .charge_metadata = charge_metadata,
                                 .is_loading = is_loading,
                                 .partition_bytes = partition_bytes,
                                 .sync_wal = sync_wal,

@@ -10,7 +10,7 @@
 #include "session/relay.h"
 #include "shard/backpressure.h"
 #include "shard/pubsub/counts.h"
-#include "shard/resident.h"
+#include "shard/pool.h"
 #include "store/internal.h"
 
 #define UNFRAMED_LEAST (256U << 10) /* so much in a lane is never too much */
@@ -150,7 +150,7 @@ static bool take_record(struct shard *shard, void *state, struct record *record)
 static bool is_lane_full(const struct peers_shard *own)
 {
     if (LIKELY(own->unframed_bytes <= UNFRAMED_LEAST)) return false;
-    const uint64_t share = resident_share_bytes(own->shard, SHARE_LANES);
+    const uint64_t share = pool_share_bytes(own->shard, SHARE_LANES);
     return own->unframed_bytes > share / atomic_load(&shard_node(own->shard)->shard_count) &&
            atomic_load(&own->cluster->epochs.now) == own->unframed_position;
 }
@@ -434,8 +434,6 @@ static void begin(struct shard *shard)
     }
     peers_defer_eviction(own);
     backpressure_set(shard, QUEUE_FRAMES, is_lane_full(own) ? QUEUE_STOPS_CLIENTS : QUEUE_HAS_ROOM);
-    const bool has_full_metadata = atomic_load_explicit(&cluster->has_full_metadata, memory_order_relaxed);
-    backpressure_set(shard, QUEUE_METADATA, has_full_metadata ? QUEUE_STOPS_CLIENTS : QUEUE_HAS_ROOM);
     /* Until then its clock may be far off, and nothing must expire by that: see expire_now_ms(). */
     if (UNLIKELY(!own->has_served)) {
         shard_env(shard)->floor_ms = INT64_MIN;
@@ -483,7 +481,8 @@ static int64_t adjust_clock_us(const struct node *node, struct io *io, int64_t w
 
 static int64_t buffered_bytes(const struct node *node)
 {
-    return node->cluster ? (int64_t)cluster_memory_bytes(node->cluster) : 0;
+    if (!node->cluster) return 0;
+    return (int64_t)cluster_memory_bytes(node->cluster) - atomic_load(&node->pool.metadata_bytes);
 }
 
 static int64_t count_good_replicas(const struct node *node)

@@ -1,39 +1,25 @@
-/* See metadata.h. */
-#include "cluster/stream/metadata.h"
-
+/* Bounds the side tables, which hold the metadata that waits for compaction.
+ *
+ * Beyond their allowance they count as data, so a cache evicts for them and a store refuses writes. Once they
+ * outgrow the whole backlog, or displace too much data, compaction stops waiting for the members that are
+ * away (membership/membership.c). Neither limit depends on the room in the pool.
+ *
+ * Tests: test/blackbox/memory/resident_test.py, sim/oracle/peers.c. */
 #include "cluster/internal.h"
-
-#define FULL_LEAST_BYTES (4 << 20)
-
-void metadata_observe(struct metadata_state *state, int64_t now_us, uint64_t bytes, uint64_t full_bytes,
-                      bool is_short)
-{
-    if (state->phase != METADATA_STOPS_WRITES || bytes < state->last_bytes) state->progress_us = now_us;
-    state->last_bytes = bytes;
-    if (state->phase == METADATA_GAVE_UP && bytes > full_bytes / 2) return;
-    if (!is_short || bytes <= full_bytes || bytes <= FULL_LEAST_BYTES)
-        state->phase = METADATA_HAS_ROOM;
-    else if (now_us - state->progress_us <= METADATA_GIVE_UP_US)
-        state->phase = METADATA_STOPS_WRITES;
-    else
-        state->phase = METADATA_GAVE_UP;
-}
 
 static void tick(struct cluster_thread *t)
 {
-    const uint64_t bytes = atomic_load(&t->shared->side_bytes);
+    const struct cluster *cluster = t->shared;
+    const uint64_t bytes = atomic_load(&cluster->side_bytes);
+    const uint64_t maxmemory = atomic_load(&cluster->maxmemory_bytes);
+    const uint64_t allowed = cluster_full_allowance(cluster, ALLOWANCE_METADATA);
+    t->host.charge_metadata(t->host.context, maxmemory && bytes > allowed ? bytes - allowed : 0);
+    const uint64_t rest = (uint64_t)atomic_load(&cluster->backlog_limit) - allowed;
+    const uint64_t as_data = share_bytes(SHARE_METADATA_AS_DATA, maxmemory);
     cluster_tell(t, (struct membership_event){.kind = ON_SIDE_BYTES,
                                               .bytes = bytes,
-                                              .backlog_bytes = cluster_allowance(t, ALLOWANCE_METADATA)});
-    const enum metadata_phase before = t->metadata->phase;
-    metadata_observe(t->metadata, t->now_us, bytes, cluster_allowance(t, ALLOWANCE_METADATA_FULL),
-                     t->host.room_bytes(t->host.context) < 0);
-    atomic_store(&t->shared->has_full_metadata, t->metadata->phase == METADATA_STOPS_WRITES);
-    if (t->metadata->phase == METADATA_GAVE_UP && before != METADATA_GAVE_UP)
-        cluster_notify(t, 0, CONFIG_LOG_WARNING,
-                       "Writes have waited %d seconds for CRDT metadata to be compacted. They go on, so this "
-                       "node may exceed its bound on memory. Raise cluster-backlog-size",
-                       METADATA_GIVE_UP_US / 1000000);
+                                              .limit_bytes = allowed + (rest < as_data ? rest : as_data),
+                                              .heard = publish_heard_nodes(t)});
 }
 
-const struct cluster_protocol metadata_protocol = {PROTOCOL_STATE(metadata), .tick = tick};
+const struct cluster_protocol metadata_protocol = {.tick = tick};

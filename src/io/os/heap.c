@@ -1,8 +1,19 @@
 /* Returns parts of malloc'ed blocks to the kernel. See io/heap.h. */
 #include "io/heap.h"
 
+#include <malloc.h>
 #include <string.h>
+#include <time.h>
 #include <sys/mman.h>
+
+int64_t io_heap_trim(void)
+{
+    struct timespec from, to;
+    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &from);
+    if (!malloc_trim(0)) return 0;
+    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &to);
+    return (to.tv_sec - from.tv_sec) * 1'000'000 + (to.tv_nsec - from.tv_nsec) / 1000;
+}
 
 const char *io_heap_discard(const char *from, const char *to)
 {

@@ -22,7 +22,7 @@
 #include "shard/backpressure.h"
 #include "shard/execute.h"
 #include "shard/load_state.h"
-#include "shard/resident.h"
+#include "shard/pool.h"
 #include "shard/sink.h"
 #include "shard/take.h"
 #include "store/last_changes.h"
@@ -39,7 +39,7 @@ struct persist_shard {
     struct node *node;
     struct log_lane *lane;     /* NULL: the node keeps nothing */
     struct bitmap256 changed;  /* partitions, by the unit that runs */
-    int64_t wait_bytes;        /* writes wait above this: queue_limit(), or less when short of room */
+    int64_t wait_bytes;        /* writes wait above this: queue_limit(), or less if the pool has no room */
     uint64_t last_epoch;       /* of the operation that it committed last */
     uint64_t answered_durable; /* at the last look at the clients that wait */
     uint64_t dirty_told;       /* of env.stats.dirty */
@@ -533,7 +533,7 @@ static void look_at_limits(struct shard *shard, struct persist_shard *own, struc
         own->misconf = misconf;
         service_review_writes(shard);
     }
-    const int64_t limit = own->wait_bytes = (int64_t)resident_share_bytes(shard, SHARE_WAL_QUEUE);
+    const int64_t limit = own->wait_bytes = (int64_t)pool_share_bytes(shard, SHARE_WAL_QUEUE);
     enum queue_level level = QUEUE_HAS_ROOM;
     /* Replicated writes get half as much again, so that clients cannot starve them. */
     if (UNLIKELY(queue_exceeds(shard, limit)))

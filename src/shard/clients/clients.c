@@ -7,6 +7,7 @@
 #include "shard/migrate/migrate.h"
 #include "shard/pubsub/pubsub.h"
 #include "shard/meter/report.h"
+#include "shard/pool.h"
 #include "shard/take.h"
 #include "shard/pubsub/topic.h"
 #include "shard/meter/trace.h"
@@ -26,6 +27,8 @@
     (1U << 19)                  /* a member begins with any of so many; 33 million more fit into 31 bits */
 #define DEAF_US     60000000    /* for so long a client that sends no more may leave its replies unread */
 #define HEAVY_BYTES (32u << 10) /* of a client's buffers: more than an idle one has */
+
+constexpr size_t SMALL_REPLY_BYTES = 1024; /* the least reply-buffer-size */
 
 /* ---- accepting (shard 0) ---- */
 
@@ -332,12 +335,6 @@ static bool give_up_all(struct shard *shard, struct session *s)
 
 /* Output buffers are in use by a session or in the pool, and counted in both cases, so that the memory in use
  * does not depend on who is being answered when somebody looks. */
-static char *buffer_get(struct shard *shard)
-{
-    return shard->reply_pool_count ? shard->reply_pool[--shard->reply_pool_count]
-                                   : malloc(shard->reply_buffer_bytes);
-}
-
 static void buffer_put(struct shard *shard, char *buffer, size_t capacity)
 {
     if (capacity == shard->reply_buffer_bytes && shard->reply_pool_count < REPLY_POOL_MAX &&
@@ -358,8 +355,13 @@ void clients_configure(struct shard *shard)
 void clients_provide_buffer(struct shard *shard, struct session *s)
 {
     if (LIKELY(s->out.begin)) return;
-    char *buffer = buffer_get(shard);
-    if (buffer) reply_attach(&s->out, buffer, shard->reply_buffer_bytes);
+    size_t capacity = shard->reply_buffer_bytes;
+    /* One iteration may answer all clients, and their buffers are gone again before they are counted. */
+    if (UNLIKELY(!shard->reply_pool_count) && shard->session_count > REPLY_POOL_MAX &&
+        pool_room_bytes(shard->node) < (int64_t)(capacity * shard->session_count * shard->actors))
+        capacity = SMALL_REPLY_BYTES;
+    char *buffer = shard->reply_pool_count ? shard->reply_pool[--shard->reply_pool_count] : malloc(capacity);
+    if (buffer) reply_attach(&s->out, buffer, capacity);
 }
 
 /* Do other nodes owe it replies? */

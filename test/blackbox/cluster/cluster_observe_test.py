@@ -111,9 +111,8 @@ def memory_that_is_kept_for_a_dead_member_is_accounted_for(t):
         c = s.conn()
         cluster.nodes[2].kill()
 
-        def add_tombstones(numbers=iter(range(10**9))):
-            keys = ['%0200d' % next(numbers) for _ in range(500)]
-            c.pipeline([words for key in keys for words in (('SET', key, 1), ('DEL', key))])
+        def add_edits():
+            c.pipeline([('SETRANGE', 'edited:%d' % i, 0, 'x' * 500) for i in range(100)] * 5)
 
         def adds_up():
             i = {k: int(v) for k, v in s.info().items() if k.startswith(('cluster', 'mem_', 'used')) and v.isdigit()}
@@ -123,10 +122,10 @@ def memory_that_is_kept_for_a_dead_member_is_accounted_for(t):
             return (sum(parts) + i['mem_cluster_links'] == i['cluster_memory_bytes'] == i['mem_not_counted_for_evict']
                     == stats[b'replication.backlog'] + stats[b'cluster.links'] and
                     min(parts[:2]) > 100000 and i['used_memory_overhead'] > i['cluster_memory_bytes'])
-        add_tombstones()
+        add_edits()
         wait_until(adds_up, PATIENCE_S, 'the parts add up')
         equal(cluster.info(1)['cluster_backlog_limit_bytes'], str(2 << 20))
-        wait_until(lambda: add_tombstones() or 'silent-member' in causes(s), PATIENCE_S, 'DOCTOR finds it', 0.1)
+        wait_until(lambda: add_edits() or 'silent-member' in causes(s), PATIENCE_S, 'DOCTOR finds it', 0.1)
         true(b'Node 2: It confirms no changes' in s.log(), 'the server log says so')
         c('CLUSTER', 'FORGET', 2)
         wait_for(lambda: [cluster.info(1)[x] for x in ('cluster_health', 'cluster_unsettled_keys')], ['ok', '0'])

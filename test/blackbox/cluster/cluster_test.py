@@ -426,15 +426,16 @@ def too_much_metadata_is_compacted_without_the_silent_member(t):
         cluster.nodes[1].conn()('SET', 'deleted', 1)
         cluster.wait_equal()
         cluster.network.isolate(4)
+        edited = cluster.overflow_metadata(1)
         for node in 1, 2, 3:
             with cluster.nodes[node].conn() as c:
-                c('EVAL', DELETE_MANY, 0, 'of%d:' % node, 10000)
                 c('DEL', 'deleted')
                 c('INCR', 'n')
         for node in 1, 2, 3:
             wait_until(lambda: b'Node 4: It confirms no changes' in cluster.nodes[node].log(), 40, 'it says so')
             wait_until(lambda: int(cluster.info(node)['cluster_unsettled_bytes']) < 1 << 20, 40, 'it compacts')
             equal(cluster.info(node)['cluster_peers'], '3')
+        cluster.call(1, 'DEL', *edited)
         cluster.nodes[4].conn()('INCR', 'n')
         cluster.heal()
         equal({key: value[1] for key, value in cluster.wait_equal().items()}, {b'n': b'4'})
@@ -452,11 +453,12 @@ def being_alone_never_fills_a_node(t):
         wait_until(lambda: remembered() < 100000, 30, 'a counter takes no more for being counted')
         equal(c('WAIT', 1, 100), 0)
         c('EVAL', DELETE_MANY, 0, 'k', 100000)
+        cluster.overflow_metadata(3)
         c('INCR', 'n')
-        # Until it has noticed the tombstones, the gauge is still small from before.
+        # Until it has noticed the edits, the gauge is still small from before.
         wait_until(lambda: c('INCRBY', 'n', 0) and b'compaction goes on without it' in cluster.nodes[3].log(), 30,
                    'it logs that it compacts alone', 0.3)
-        wait_until(lambda: c('INCRBY', 'n', 0) and remembered() < 1 << 20, 30, 'the tombstones are compacted')
+        wait_until(lambda: c('INCRBY', 'n', 0) and remembered() < 1 << 20, 30, 'the metadata is compacted')
         cluster.network.heal()
         wait_until(lambda: cluster.nodes[1].conn()('GET', 'n') == b'200001', 30, 'the counter returns')
         cluster.wait_equal()

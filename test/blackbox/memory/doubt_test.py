@@ -1,7 +1,6 @@
 #!/usr/bin/python3
 """After a cluster has reached maxmemory, keys that its policy cannot evict merge as they do without a limit
 (src/crdt/partition/doubt/). All keys with the tag {t} share a partition."""
-import itertools
 import os
 import sys
 
@@ -13,8 +12,6 @@ from queries import run  # noqa: E402
 suite = Suite('doubt')
 
 POLICIES = 'noeviction', 'volatile-lru'
-DELETE_MANY = "for i = 1, 10000 do redis.call('SET', ARGV[1] .. i, i) redis.call('DEL', ARGV[1] .. i) end"
-ROUNDS = itertools.count()
 
 
 def members(t, policy, *args):
@@ -87,7 +84,7 @@ def a_long_split_loses_no_push_to_a_queue_without_a_ttl(t):
                 if run(one, 'DEBUG WHY {t}queue')[0].endswith(b'settled'):
                     return True
                 if number(cluster, 1, 'unsettled_bytes') < 2 << 20:
-                    cluster.call(1, 'EVAL', DELETE_MANY, 0, 'junk:%d:' % next(ROUNDS))
+                    cluster.overflow_metadata(1)
                 return False
             wait_until(has_compacted, 60, 'node 1 compacts without node 2', 1)
             cluster.network.heal()

@@ -1,16 +1,20 @@
 #!/usr/bin/python3
 """A full cache keeps its bound on resident memory while it is overwritten at full speed."""
+import contextlib
+import itertools
 import os
 import random
+import resource
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import Cluster, at_once  # noqa: E402
+from cluster import Cluster, at_once, number  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from peaks import LIMIT_MB, check_peak, starved  # noqa: E402
+from peaks import LIMIT_MB, MemoryGroup, check_peak, starved  # noqa: E402
 import resp  # noqa: E402
 
 suite = Suite('resident')
+MB = 1 << 20
 CACHE = ('--maxmemory', LIMIT_MB << 20, '--maxmemory-policy', 'allkeys-lru', '--save', '')
 BACKLOG_MB = min(256, LIMIT_MB // 4)
 VALUE = random.Random(1).randbytes(100000)
@@ -66,7 +70,7 @@ def all_nodes_of_consistent_write(t):
 
 
 @suite.test
-def writes_wait_for_the_metadata_that_an_absent_member_holds_up(t):
+def the_metadata_that_an_absent_member_holds_up_is_bounded(t):
     with Cluster(t, 2, [*CACHE, '--topology', 'active-active']) as cluster:
         server = cluster.nodes[1]
         overwrite(server, [400], LIMIT_MB)
@@ -75,7 +79,69 @@ def writes_wait_for_the_metadata_that_an_absent_member_holds_up(t):
             check_peak(server, 'small values', BACKLOG_MB)
         wait_replicated(cluster)
         check_members(cluster, 'after the absence')
-        true(b'Writes have waited' not in server.log(), 'compaction has ended each wait')
+
+
+@suite.test
+def metadata_beyond_its_allowance_counts_as_data(t):
+    with Cluster(t, 2, ['--maxmemory', '48mb', '--cluster-backlog-size', '12mb']) as cluster:
+        server = cluster.nodes[1]
+        overwrite(server, [100000], 24)
+        cluster.lose(2)
+        with server.conn() as c:
+            def charged_bytes():
+                """None until the gauges agree."""
+                info = {name: int(value) for name, value in server.info().items() if value.isdigit()}
+                charged = info['cluster_memory_bytes'] - info['mem_not_counted_for_evict']
+                return charged if charged == max(0, info['cluster_unsettled_bytes'] - 3 * MB) else None
+
+            def edit(numbers=itertools.count()):
+                before = number(cluster, 1, 'unsettled_bytes')
+                c.pipeline([('SETRANGE', 'edited:%d' % next(numbers), 0, VALUE[:1000])] * 300)
+                wait_until(lambda: number(cluster, 1, 'unsettled_bytes') > before, 60, 'the gauge rises')
+
+            wait_until(lambda: edit() or (charged_bytes() or 0) > 3 * MB, 60, 'the edits count')
+            c('CONFIG', 'SET', 'maxmemory', int(server.info()['used_memory']) -
+              int(server.info()['mem_not_counted_for_evict']) - MB)
+            wait_until(lambda: c.call('SET', 'more', 1)[1].startswith(b'OOM'), 60, 'it is full')
+            equal(number(cluster, 1, 'silent_members'), 0)
+            wait_until(lambda: cluster.peer(1, 2)['link'] != 'up', 60, 'it has lost the link')
+            c('CLUSTER', 'FORGET', 2)
+            wait_until(lambda: c.call('SET', 'more', 1) == ('+', b'OK'), 60, 'compaction makes room')
+
+
+@contextlib.contextmanager
+def many_clients(server, count):
+    most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    with contextlib.ExitStack() as stack:
+        yield [stack.enter_context(server.conn(timeout=120)) for _ in range(count)]
+
+
+@suite.test
+def the_kernel_kills_no_member_at_the_advised_limit(t):
+    """A cgroup also counts page tables and sockets. The node gets the requests of all clients at once."""
+    limit_mb = 64
+    with MemoryGroup(int(1.25 * limit_mb + 32 + limit_mb / 4)) as group:
+        def prepare(node, server):
+            server.prefix = group.prefix if node == 1 else []
+
+        try:
+            with Cluster(t, 2, [*CACHE, '--maxmemory', limit_mb << 20], prepare=prepare) as cluster:
+                server = cluster.nodes[1]
+                overwrite(server, [4000], limit_mb)
+                with cluster.nodes[2].suspended():
+                    overwrite(server, [1500], limit_mb // 2)
+                with many_clients(server, 3000) as clients:
+                    for size in 200, 800, 3000:
+                        with server.suspended():
+                            for i, c in enumerate(clients):
+                                c.send([('SET', '%d:%d' % (size, i), VALUE[:size], 'GET')])
+                        equal({c.read()[1] for c in clients}, {None})
+                wait_replicated(cluster)
+                check_peak(server, 'in a cgroup', limit_mb / 4, limit_mb)
+            t.stop_all()
+        finally:
+            equal(group.kills(), 0, 'processes that the kernel has killed')
 
 
 @suite.test

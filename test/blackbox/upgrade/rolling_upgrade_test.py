@@ -296,8 +296,10 @@ def the_old_version_reads_what_was_dropped_without_a_member(t):
         c('CONFIG', 'SET', 'maxmemory', 0)
         c.pipeline([words for i in kept for words in (
             ('APPEND', 'long%d' % i, 'y'), ('HPEXPIRE', 'hash%d' % i, 1, 'FIELDS', 1, 'expires'))])
-        c('EVAL', "for i = 1, 30000 do redis.call('SET', i, 1) redis.call('DEL', i) end", 0)
-        wait_until(lambda: int(cluster.info(1)['cluster_unsettled_keys']) < 20000, 60, 'it compacts alone', 0.1)
+        edited = cluster.overflow_metadata(1)
+        wait_until(lambda: b'compaction goes on without it' in cluster.nodes[1].log() and
+                   int(cluster.info(1)['cluster_unsettled_bytes']) < 1 << 20, 60, 'it compacts alone', 0.1)
+        c('DEL', *edited)
         cluster.network.heal()
         cluster.settle()
         go_back_alone(cluster, 1, 'placeholder', 'outcome', 'fold', 'flush')

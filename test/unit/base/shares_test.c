@@ -32,6 +32,16 @@ static void the_standing_shares_and_any_other_fit(void **state)
     }
 }
 
+/* The rest is for lanes, buffers and the heap's free blocks, which nothing counts. */
+static void the_pool_leaves_a_margin(void **state)
+{
+    for (uint64_t m = SMALLEST; m < LARGEST; m += m / 4) {
+        const uint64_t fixed = share_bytes(SHARE_PROCESS, m) + share_bytes(SHARE_KERNEL, m);
+        assert_in_range(fixed + share_bytes(SHARE_POOL, m) + share_bytes(SHARE_COPIES, m), 1,
+                        share_bytes(SHARE_HEADROOM, m));
+    }
+}
+
 static void making_room_for_a_copy_holds_up_no_writer(void **state)
 {
     for (uint64_t m = MB; m < LARGEST; m += m / 4)
@@ -58,6 +68,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_standing_shares_and_any_other_fit),
+        cmocka_unit_test(the_pool_leaves_a_margin),
         cmocka_unit_test(making_room_for_a_copy_holds_up_no_writer),
         cmocka_unit_test(two_copies_of_a_frame_that_is_not_announced_fit),
         cmocka_unit_test(a_share_keeps_within_its_limits),

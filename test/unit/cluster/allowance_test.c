@@ -1,4 +1,4 @@
-/* How a member divides its backlog as it runs short of room. */
+/* How a member divides its backlog as its pool is overdrawn. */
 #include <stdarg.h>
 #include <stddef.h>
 #include <setjmp.h>
@@ -16,7 +16,7 @@ static void with_room_the_whole_backlog_holds_history_or_metadata(void **unused)
 {
     for (size_t i = 0; i < BACKLOG_COUNT; i++) {
         assert_int_equal(allowance_bytes(ALLOWANCE_HISTORY, backlogs[i], 0), backlogs[i]);
-        assert_int_equal(allowance_bytes(ALLOWANCE_METADATA, backlogs[i], MB), backlogs[i]);
+        assert_int_equal(allowance_bytes(ALLOWANCE_HISTORY, backlogs[i], MB), backlogs[i]);
     }
 }
 
@@ -27,7 +27,7 @@ static void without_room_the_uses_that_shrink_fit_together(void **unused)
         for (unsigned use = 0; use < ALLOWANCE_COUNT; use++)
             bytes[use] = allowance_bytes(use, backlogs[i], -(int64_t)backlogs[i] / 2);
         const uint64_t kept =
-            allowance_metadata_resident(bytes[ALLOWANCE_METADATA_FULL]) + bytes[ALLOWANCE_FRAMES];
+            allowance_metadata_resident(bytes[ALLOWANCE_METADATA]) + bytes[ALLOWANCE_FRAMES];
         assert_true(bytes[ALLOWANCE_HISTORY] <= kept);
         assert_true(kept + bytes[ALLOWANCE_INPUT] + bytes[ALLOWANCE_REPAIR] <= backlogs[i]);
     }
@@ -54,13 +54,6 @@ static void each_fixed_allowance_stays_and_is_at_most_half(void **unused)
     }
 }
 
-static void compaction_leaves_out_silent_members_before_writes_wait(void **unused)
-{
-    for (int64_t room = 0; room > -100 * MB; room -= MB)
-        assert_true(allowance_bytes(ALLOWANCE_METADATA, 64 * MB, room) <
-                    allowance_bytes(ALLOWANCE_METADATA_FULL, 64 * MB, room));
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -68,7 +61,6 @@ int main(void)
         cmocka_unit_test(without_room_the_uses_that_shrink_fit_together),
         cmocka_unit_test(allowances_fall_gradually_and_never_to_nothing),
         cmocka_unit_test(each_fixed_allowance_stays_and_is_at_most_half),
-        cmocka_unit_test(compaction_leaves_out_silent_members_before_writes_wait),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -56,7 +56,7 @@ struct net_machine {
     unsigned origin, renumber_to, repair_rounds;
     struct net_end *repair;
     bool serves;
-    uint64_t members, silent, side_bytes;
+    uint64_t members, silent, side_bytes, heard;
     /* Counts for the tests. */
     unsigned reports[CAUSE_COUNT], dials[NET_MACHINES], opens[NET_MACHINES], repairs[NET_MACHINES];
 };
@@ -230,7 +230,6 @@ static inline void net_start(struct net *net, unsigned machine)
                                          .cluster_id = (uint64_t)net->now_ms * NET_MACHINES + machine,
                                          .has_automatic_id = self->has_automatic_id,
                                          .databases = self->databases,
-                                         .backlog_bytes = NET_BACKLOG,
                                          .start_wait_ms = NET_WAIT_MS,
                                          .seeds = seeds};
     for (unsigned i = 1; i < NET_MACHINES; i++)
@@ -240,7 +239,7 @@ static inline void net_start(struct net *net, unsigned machine)
     CHECK(self->m);
     self->serves = false;
     self->members = UINT64_MAX;
-    self->silent = self->side_bytes = self->renumber_to = 0;
+    self->silent = self->side_bytes = self->heard = self->renumber_to = 0;
     memcpy(self->ring_from, self->seen, sizeof self->seen);
     memset(self->lacks_since, 0, sizeof self->lacks_since);
     if (self->hides_host) own.host[0] = 0;
@@ -299,9 +298,8 @@ static inline void net_deliver_repair(struct net *net, struct net_end *end, cons
 static inline void net_deliver_data(struct net *net, struct net_end *end, const struct net_machine *peer)
 {
     struct net_machine *self = &net->machines[end->machine];
-    bool reports = net->now_ms / MEMBERSHIP_TICK_MS % 5 == 0, is_level = true;
+    bool reports = net->now_ms / MEMBERSHIP_TICK_MS % 5 == 0;
     for (unsigned o = 0; o < net->origin_count && !end->is_closed; o++) {
-        is_level &= self->seen[o] <= peer->seen[o];
         if (self->seen[o] >= peer->seen[o]) continue;
         if (end->follows[o] == NET_FOLLOWS && self->seen[o] < peer->ring_from[o]) {
             end->follows[o] = NET_REFUSED;
@@ -316,7 +314,6 @@ static inline void net_deliver_data(struct net *net, struct net_end *end, const 
                      .position = self->seen[o], .lag_ms = net->now_ms - self->lacks_since[o]);
         }
     }
-    if (reports && is_level) NET_STEP(net, end->machine, .kind = ON_CONFIRMED, .node = peer->id);
 }
 
 static inline void net_accept(struct net *net, struct net_end *end)
@@ -366,7 +363,8 @@ static inline void net_run(struct net *net, int64_t ms)
         for (unsigned i = 1; i < NET_MACHINES; i++) {
             struct net_machine *self = &net->machines[i];
             if (!self->m) continue;
-            NET_STEP(net, i, .kind = ON_SIDE_BYTES, .bytes = self->side_bytes);
+            NET_STEP(net, i, .kind = ON_SIDE_BYTES, .bytes = self->side_bytes, .limit_bytes = NET_BACKLOG,
+                     .heard = self->heard);
             if (!self->renumber_to) continue;
             self->id = self->renumber_to;
             self->renumber_to = 0;

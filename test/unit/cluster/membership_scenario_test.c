@@ -49,8 +49,9 @@ static const struct scenario scenarios[] = {
                  "1 side 1001; run 100; 1 silent? 3; 1 reports:silent? 1; 2 silent? none;"
                  "1 side 600; run 100; 1 silent? 3; 1 side 500; run 100; 1 silent? none;"
                  "1 side 2000; run 100; 1 silent? 3; 3 start; run 2000; 1 silent? none;"},
-    {"a peer that cannot be dialled has five seconds, too", 3,
-     THREE_SERVE "1 side 2000; 3 kill; run 3500; 1 dials:3? >0; 1 silent? none; run 2000; 1 silent? 3;"},
+    {"a peer without a link is waited for while its reports come by a relay", 3,
+     THREE_SERVE "1 side 2000; 1 hears 3; 1 cut 3; run 20000; 1 links? 1; 1 silent? none;"
+                 "1 hears 2; run 100; 1 silent? 3;"},
 
     /* ---- the start ---- */
     {"nodes that start together do not sit out the wait", 3,
@@ -79,9 +80,9 @@ static const struct scenario scenarios[] = {
     {"memory is bounded before the first repair, too", 2,
      "1 start; run 6000; 1 members? all; 1 silent? none; 1 side 1001; run 100; 1 silent? others;"
      "1 reports:silent? 1;"},
-    {"a node that starts with a full side table gives its peers time to confirm", 3,
+    {"a node that starts with a full side table gives its peers time to link", 3,
      THREE_SERVE "1 kill; reset; 1 start; 1 side 2000; run 8000; 1 reports:silent? 0;"
-                 "123 kill; 1 start; 1 side 2000; run 4000; 1 silent? none; run 2000; 1 silent? others;"},
+                 "123 kill; 1 start; 1 side 2000; run 2500; 1 silent? none; run 1000; 1 silent? others;"},
     {"a damaged member table is reported, and learned again", 3,
      THREE_SERVE "3 kill; 3 damage; 3 start; 3 reports:saved-table? 1; run 3000; 3 tables? 12;"},
 
@@ -185,9 +186,9 @@ static const struct scenario scenarios[] = {
                  "3 health? far-behind; run 2000; 3 changes? 5; run 3000; 3 health? healthy;"},
     {"anti-entropy visits the peers in turn", 4,
      "1234 start; run 4000; reset; run 47700; 1 repairs:2? 3; 1 repairs:3? 3; 1 repairs:4? 3;"},
-    {"a linked member that confirms nothing is silent", 3,
+    {"a linked member that confirms nothing is still waited for", 3,
      THREE_SERVE "123 set fails-repairs; 1 set withholds; 1 write 1; 2 copy 1; 2 set withholds; 1 side 2000;"
-                 "run 4000; 1 silent? none; run 1500; 1 silent? 3; 1 links? 2;"},
+                 "run 60000; 1 reports:silent? 0; 1 links? 2;"},
 };
 
 static bool is(const char *word, const char *other)
@@ -268,6 +269,8 @@ static void act(struct net *net, unsigned machine, const char *verb, const char 
         self->seen[self->origin] += (uint32_t)number;
     else if (is(verb, "side"))
         self->side_bytes = (uint64_t)number;
+    else if (is(verb, "hears"))
+        self->heard = UINT64_C(1) << number;
     else if (is(verb, "clock"))
         self->clock_offset_ms += number;
     else {

@@ -5,7 +5,7 @@
 #include "persist/shard/persist.h"
 #include "shard/backpressure.h"
 #include "shard/home_access.h"
-#include "shard/resident.h"
+#include "shard/pool.h"
 #include "shard/shown.h"
 #include "shard/take.h"
 #include "store/last_changes.h"
@@ -78,7 +78,7 @@ static void seal(const struct home_shard *own, struct home_log *log, bool has_se
 bool home_log_is_full(const struct home_shard *own)
 {
     const uint64_t bytes = atomic_load_explicit(&own->shared->queued_bytes, memory_order_relaxed);
-    return bytes > HOME_WINDOW_BYTES || bytes > resident_share_bytes(own->shard, SHARE_LANES);
+    return bytes > HOME_WINDOW_BYTES || bytes > pool_share_bytes(own->shard, SHARE_LANES);
 }
 
 /* ---- operations ---- */
