@@ -3,6 +3,7 @@
 and fields, streams with their groups, several databases; from `dir` or by --import. The file stays as it was. Damaged
 ones stop the start with a sentence. What --export writes passes the real servers' checkers, and they load it.
 """
+import glob
 import hashlib
 import os
 import random
@@ -218,8 +219,7 @@ def functions_are_kept(t):
     shutil.copy(os.path.join(real('CONFIG', 'GET', 'dir')[1].decode(), 'dump.rdb'), ours.dir)
     real('FUNCTION', 'FLUSH')
     ours.start()
-    wait_until(lambda: any(n.endswith('.image') for n in os.listdir(os.path.join(ours.dir, 'weft-data'))), 20,
-               'there is an image')
+    wait_until(lambda: glob.glob('weft-data/*.image', root_dir=ours.dir), 20, 'there is an image')
     ours.restart()
     equal(ours.conn()('GET', 'k'), b'v')
     ours.process.terminate()
