@@ -4,6 +4,7 @@
 #include "bloom/formats.h"
 #include "command/command.h"
 #include "command/key/footprint.h"
+#include "command/room.h"
 #include "store/mutate/build.h"
 
 #define ERROR_RATE_MAX   0.25
@@ -72,10 +73,20 @@ static struct growth growth_for(const struct command_context *ctx, const struct 
     return growth;
 }
 
+/* A layer takes its memory later, so it gets nothing of the headroom. */
+static bool may_grow(const struct command_context *ctx, uint64_t bytes, uint64_t value_bytes)
+{
+    const int64_t free_bytes =
+        bytes > ROOM_UNCHECKED_BYTES && ctx->free_bytes ? ctx->free_bytes(ctx) : INT64_MAX;
+    if (free_bytes == INT64_MAX || ctx->config->maxmemory_policy == CONFIG_POLICY_NOEVICTION)
+        return (int64_t)bytes <= free_bytes;
+    return value_bytes <= ctx->config->maxmemory_bytes;
+}
+
 static bool fits_maxmemory(struct command_context *ctx, const struct entry *entry, struct growth growth)
 {
     const uint64_t needed = growth.added > growth.allocated ? growth.added : growth.allocated;
-    if (command_may_grow(ctx, needed, bytes_of(entry) + growth.added)) return true;
+    if (may_grow(ctx, needed, bytes_of(entry) + growth.added)) return true;
     reply_errorf(ctx->reply, "OOM the Bloom filter needs %llu more bytes, which 'maxmemory' does not allow",
                  (unsigned long long)needed);
     return false;
@@ -347,7 +358,7 @@ uint64_t bloom_footprint_bytes(const struct command_context *ctx)
         return 0;
     const struct growth growth =
         growth_for(ctx, &entry, insertion.shape, (uint64_t)(ctx->argc - insertion.first));
-    return command_may_grow(ctx, growth.added, bytes_of(&entry) + growth.added) ? growth.allocated : 0;
+    return may_grow(ctx, growth.added, bytes_of(&entry) + growth.added) ? growth.allocated : 0;
 }
 
 /* ---- BF.LOADCHUNK ---- */

@@ -83,6 +83,8 @@ struct command_context {
     struct partition *const *partitions; /* store/keyspace.h; touch those of your keys only */
     struct session *session;
     struct shard *shard;
+    /* Below maxmemory, with the command's own claim; INT64_MAX: no bound. May be NULL. See room.h. */
+    int64_t (*free_bytes)(const struct command_context *ctx);
     /* Route "key": the key at the first key position, prepared by the executor (hash computed, caches warm).
      */
     struct key key;

@@ -1,4 +1,4 @@
-/* sample: choosing elements of a collection at random, for SRANDMEMBER, SPOP and HRANDFIELD. */
+/* sample: choosing elements of a collection at random, for SPOP and the *RAND* commands. */
 #ifndef WEFT_COMMAND_SAMPLE_H
 #define WEFT_COMMAND_SAMPLE_H
 
@@ -7,9 +7,17 @@
 #include <stdlib.h>
 
 #include "base/prng.h"
+#include "command/room.h"
 
 /* A reply longer than this is no use to anybody: the connection is closed instead. */
 #define SAMPLE_REPLY_MAX (1ull << 30)
+
+/* Before each element of a reply with repeats, which began at `start`. */
+static inline bool sample_may_repeat(struct command_context *ctx, size_t start)
+{
+    if (reply_len(ctx->reply) - start > SAMPLE_REPLY_MAX) ctx->reply->failed = true;
+    return !ctx->reply->failed && command_reply_has_room(ctx, start);
+}
 
 /* Choosing by one pass over all: asked for each element in turn, says whether to take it, so that in the end
  * `wanted` of the `left` are taken and all such choices are equally likely (Fan, Muller, Rezucha 1962). */

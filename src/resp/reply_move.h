@@ -1,11 +1,13 @@
-/* A bulk reply from a temporary buffer, which is never in memory twice. */
+/* Large replies that hold no more memory than they must. */
 #ifndef WEFT_RESP_REPLY_MOVE_H
 #define WEFT_RESP_REPLY_MOVE_H
+
+#include <stdlib.h>
 
 #include "io/heap.h"
 #include "resp/reply.h"
 
-/* The bytes are malloc'ed, and afterwards good only for free(). */
+/* The bytes are never in memory twice. They are malloc'ed, and afterwards good only for free(). */
 static inline void reply_bulk_moved(struct reply *reply, const char *bytes, size_t len)
 {
     reply_header(reply, '$', len);
@@ -13,6 +15,16 @@ static inline void reply_bulk_moved(struct reply *reply, const char *bytes, size
     io_heap_move(reply->at, bytes, len);
     reply->at += len;
     REPLY_RAW_LITERAL(reply, "\r\n");
+}
+
+/* reply_truncate() that also frees a large rest of the buffer, for which keys would be evicted. */
+static inline void reply_take_back(struct reply *reply, size_t len)
+{
+    reply_truncate(reply, len);
+    char *begin = reply->end - reply->at > 1 << 20 ? realloc(reply->begin, len + 1) : nullptr;
+    if (!begin) return;
+    reply->begin = begin;
+    reply->at = reply->end = begin + len;
 }
 
 #endif

@@ -294,9 +294,10 @@ void script_reply_value(lua_State *L, struct reply *reply)
 {
     size_t len;
     const char *text;
+    const struct script_engine *engine = script_engine_of(L);
     /* A few tables that hold each other twice say more than there is memory. */
-    if (UNLIKELY(reply->failed || reply_len(reply) > script_engine_of(L)->limit_bytes))
-        luaL_error(L, "not enough memory");
+    if (UNLIKELY(reply->failed || reply_len(reply) - engine->reply_start > engine->limit_bytes))
+        script_raise_no_memory(L);
     switch (lua_type(L, -1)) {
     case LUA_TSTRING:
         text = lua_tolstring(L, -1, &len);

@@ -5,13 +5,15 @@
 
 #include "base/check.h"
 #include "base/mutant.h"
+#include "resp/reply_move.h"
 #include "script/function.h"
 #include "types/limits.h"
 
 #define KEPT_BYTES         65536      /* of buffers, from one script to the next */
 #define COLLECT_BYTES      (4u << 20) /* of garbage, at least */
 #define GC_PAUSE           400        /* percent of what lives: there is little of it, and much garbage */
-#define GC_PAUSE_FUNCTIONS 150        /* libraries may be much */
+#define GC_PAUSE_HURRIED   110 /* near the limit, since Lua 5.1 does not collect when an allocation fails */
+#define GC_PAUSE_FUNCTIONS 150 /* libraries may be much */
 
 struct script_engine *script_engine_of(lua_State *L)
 {
@@ -40,7 +42,10 @@ static void release(struct script_engine *engine, void *old, size_t bytes)
 
 static bool may_grow(struct script_engine *engine, size_t bytes)
 {
-    if (LIKELY(engine->bytes + bytes <= engine->limit_bytes)) return true;
+    bytes += engine->bytes;
+    if (engine->hurry_at != SIZE_MAX) bytes += (size_t)(engine->text.end - engine->text.begin);
+    if (UNLIKELY(bytes > engine->hurry_at)) lua_gc(engine->L, LUA_GCSETPAUSE, GC_PAUSE_HURRIED);
+    if (LIKELY(bytes <= engine->limit_bytes)) return true;
     engine->met_limit = true;
     return false;
 }
@@ -90,6 +95,29 @@ static void *allocate(void *context, void *old, size_t old_bytes, size_t bytes)
     return old ? change_size(context, old, old_bytes, bytes) : take(context, bytes);
 }
 
+int script_raise_no_memory(lua_State *L)
+{
+    script_engine_of(L)->met_limit = true;
+    return luaL_error(L, "not enough memory");
+}
+
+/* Counts from now on, so the code and the arguments are free. */
+static void limit_to_room(struct script_engine *engine)
+{
+    const size_t room = engine->host.room_bytes ? engine->host.room_bytes(engine->host.context) : SIZE_MAX;
+    if (room >= engine->most_bytes || engine->bytes + room >= engine->most_bytes) return;
+    engine->limit_bytes = engine->bytes + room;
+    engine->hurry_at = engine->bytes + room / 8;
+}
+
+static void lift_limit(struct script_engine *engine)
+{
+    engine->limit_bytes = engine->most_bytes;
+    engine->hurry_at = SIZE_MAX;
+    const int pause = engine->is_for_functions ? GC_PAUSE_FUNCTIONS : GC_PAUSE;
+    if (engine->L) lua_gc(engine->L, LUA_GCSETPAUSE, pause);
+}
+
 struct buffer *script_text(lua_State *L)
 {
     struct script_engine *engine = script_engine_of(L);
@@ -100,7 +128,7 @@ struct buffer *script_text(lua_State *L)
 
 void script_push_text(lua_State *L, struct buffer *text)
 {
-    if (text->failed) luaL_error(L, "not enough memory");
+    if (text->failed) script_raise_no_memory(L);
     lua_pushlstring(L, text->begin ? text->begin : "", buffer_len(text));
 }
 
@@ -182,12 +210,13 @@ static int open_state(lua_State *L)
     lua_rawseti(L, LUA_REGISTRYINDEX, STACK_FAILURE);
     lua_pushvalue(L, LUA_GLOBALSINDEX);
     script_close_sandbox(L);
-    lua_gc(L, LUA_GCSETPAUSE, script_engine_of(L)->is_for_functions ? GC_PAUSE_FUNCTIONS : GC_PAUSE);
+    lift_limit(script_engine_of(L));
     return 0;
 }
 
 static void close_state(struct script_engine *engine)
 {
+    lift_limit(engine);
     if (engine->L) lua_close(engine->L);
     engine->generation++;
     engine->L = engine->running = NULL;
@@ -220,7 +249,8 @@ struct script_engine *script_engine_create(const struct script_host *host, size_
     struct script_engine *engine = calloc(1, sizeof *engine);
     if (!engine) return NULL;
     engine->host = *host;
-    engine->limit_bytes = limit_bytes;
+    engine->most_bytes = limit_bytes;
+    lift_limit(engine);
     engine->collect_at = COLLECT_BYTES;
     reply_init(&engine->reply, 2);
     buffer_init(&engine->text);
@@ -285,13 +315,12 @@ static int collect_garbage(lua_State *L)
 /* It takes memory: a smaller table of strings. So it is protected, and may take more than a script. */
 static void collect_all(struct script_engine *engine)
 {
-    size_t limit = engine->limit_bytes;
     engine->limit_bytes = SIZE_MAX;
     if (lua_cpcall(engine->L, collect_garbage, NULL)) {
         lua_settop(engine->L, STACK_COUNT);
         if (!engine->is_for_functions) close_state(engine);
     }
-    engine->limit_bytes = limit;
+    lift_limit(engine);
 }
 
 static size_t used_bytes(const struct script_engine *engine)
@@ -325,6 +354,7 @@ static void collect_for_functions(struct script_engine *engine)
 
 void script_engine_tidy(struct script_engine *engine)
 {
+    if (engine->limit_bytes != engine->most_bytes) lift_limit(engine);
     if (engine->L && engine->is_for_functions)
         collect_for_functions(engine);
     else if (engine->L)
@@ -383,7 +413,8 @@ static bool push_compiled(lua_State *L, struct script_engine *engine, const stru
 
 static void reply_no_memory(struct script_engine *engine, const char *name, struct reply *reply)
 {
-    reply_errorf(reply, "ERR Error running script %s, not enough memory", name);
+    const char *code = engine->limit_bytes < engine->most_bytes ? "OOM" : "ERR";
+    reply_errorf(reply, "%s Error running script %s, not enough memory", code, name);
     if (engine->L) collect_all(engine);
 }
 
@@ -482,9 +513,11 @@ static int run(lua_State *L)
         set_array(L, UPVALUE_ARGV, r->argv + r->key_count, r->argc - r->key_count);
     }
     r->phase = RUNS;
+    limit_to_room(engine);
     lua_call(L, r->function ? 2 : 0, 1);
     r->phase = REPLIES;
     note_reply(r);
+    engine->reply_start = r->reply_start;
     script_reply_value(L, r->reply);
     return 0;
 }
@@ -503,8 +536,10 @@ static bool run_protected(lua_State *L, struct run *r)
     lua_pushvalue(L, STACK_RUN);
     lua_pushlightuserdata(L, r);
     int status = lua_pcall(L, 1, 0, STACK_ON_ERROR);
-    if (UNLIKELY(status && r->phase == RUNS)) {
-        note_reply(r);
+    const struct script_engine *engine = script_engine_of(L);
+    const bool lacks_room = engine->met_limit && engine->limit_bytes < engine->most_bytes;
+    if (UNLIKELY(status && r->phase == RUNS)) note_reply(r);
+    if (UNLIKELY(status && r->phase == RUNS && !lacks_room)) {
         lua_pushvalue(L, STACK_FAILURE);
         lua_insert(L, -2);
         lua_pushlightuserdata(L, r);
@@ -522,7 +557,7 @@ static bool protect(struct script_engine *engine, struct run *r)
     mark_stack_end(engine);
     engine->resp = 2;
     if (LIKELY(come_to_life(engine) && run_protected(engine->L, r))) return true;
-    reply_truncate(r->reply, r->reply_start);
+    reply_take_back(r->reply, r->reply_start);
     r->reply->errors = r->errors;
     r->reply->failed = had_failed;
     reply_no_memory(engine, r->name, r->reply);

@@ -53,6 +53,9 @@ struct script_engine {
     struct script_host host;
     struct pool pool;
     size_t bytes, limit_bytes, collect_at; /* taken from the system */
+    size_t most_bytes;                     /* limit_bytes, unless the host's room lowers that during a run */
+    size_t hurry_at;                       /* beyond so many bytes the collector hardly pauses */
+    size_t reply_start;                    /* of the value that is being replied */
     struct script_compiled *compiled;      /* by the script's slot */
     uint32_t compiled_count;
     lua_CFunction stock[STOCK_COUNT];
@@ -83,6 +86,7 @@ void script_look(lua_State *L);
 /* Calls `function` in protected mode, with a fresh count of instructions. If memory runs out, it is cut short
  * or not called. */
 void script_engine_protect(struct script_engine *engine, lua_CFunction function);
+int script_raise_no_memory(lua_State *L);              /* for limit_bytes; never returns */
 void script_engine_tidy(struct script_engine *engine); /* after any Lua has run: frees what it has left */
 
 /* ---- function.c ---- */

@@ -283,8 +283,7 @@ static int string_rep(lua_State *L)
     int count = luaL_checkint(L, 2);
     size_t left = count > 0 ? (size_t)count * len : 0;
     struct buffer *out = script_text(L);
-    if (count > 0 && len > script_engine_of(L)->limit_bytes / (size_t)count)
-        return luaL_error(L, "not enough memory");
+    if (count > 0 && len > script_engine_of(L)->limit_bytes / (size_t)count) return script_raise_no_memory(L);
     if (left && buffer_room(out, left)) {
         buffer_append(out, text, len);
         for (left -= len; left && !out->failed;) {

@@ -11,7 +11,7 @@
  * Invariants
  *  L1 A script reaches only tables that are its own or read-only (sandbox.c): nothing that it does is seen
  *     by the next one. Only functions share something: their library's local variables, and cjson's settings.
- *  L2 Whatever a script does, the process lives: memory is bounded (limit_bytes), so is the stack
+ *  L2 Whatever a script does, the process lives: memory is bounded (limit_bytes, room_bytes), so is the stack
  *     (SCRIPT_STACK_BYTES, script_need_stack), and the functions of Lua 5.1 that extreme arguments break are
  *     replaced (library.c, bits.c).
  *  L3 The collector stands still while Lua compiles: the parser holds strings that nothing refers to.
@@ -41,6 +41,7 @@ struct script_host {
     void (*look)(void *context);
     void (*log)(void *context, int level, const char *text); /* 0 debug … 3 warning */
     int64_t (*clock_us)(void *context);                      /* for os.clock() */
+    size_t (*room_bytes)(void *context); /* by which a script that begins now may grow; may be NULL */
     uint64_t *random; /* of math.random(), 48 bits: all engines go on with the same numbers */
 };
 

@@ -10,10 +10,9 @@
 #include "store/mutate/carry.h"
 #include "types/limits.h"
 
-#define LINK_BYTES       (8U << 20)  /* the largest margin, */
-#define LINK_PART        8           /* ... and its largest part of a claim */
-#define LOCKED_KEYS_PART 8           /* eviction may be kept from one key in so many */
-#define UNCHECKED_BYTES  (64U << 10) /* by which a command may pass maxmemory, as any write may */
+#define LINK_BYTES       (8U << 20) /* the largest margin, */
+#define LINK_PART        8          /* ... and its largest part of a claim */
+#define LOCKED_KEYS_PART 8          /* eviction may be kept from one key in so many */
 
 /* ---- what a command needs ---- */
 
@@ -66,12 +65,22 @@ uint64_t headroom_needed_bytes(const struct command_context *ctx)
     return bytes > (uint64_t)claim_exempt_bytes(shard) ? bytes : 0;
 }
 
+/* The part of `needed` without which the command is refused. */
+static uint64_t least_bytes(const struct shard *shard, const struct footprint *footprint, uint64_t needed)
+{
+    const uint64_t bytes = footprint->allocated_bytes;
+    if (footprint->vital == FOOTPRINT_ALL) return needed;
+    if (bytes <= (uint64_t)claim_exempt_bytes(shard)) return 0;
+    return footprint->vital == FOOTPRINT_ALLOCATED || bytes > shard->config.maxmemory_bytes ? bytes : 0;
+}
+
 /* ---- getting it ---- */
 
 struct preparation {
     struct session_job base;
     struct memory_claim claim;
-    struct carry *carry; /* of the value that the command copies; or NULL */
+    uint64_t fallback_bytes; /* to claim if that fails; or 0 */
+    struct carry *carry;     /* of the value that the command copies; or NULL */
 };
 
 static bool claim_unlocked(struct shard *shard, struct session_job *job)
@@ -109,6 +118,9 @@ static bool blocks_eviction(const struct command_context *ctx)
 static struct preparation *begin_preparation(const struct command_context *ctx)
 {
     const uint64_t needed = headroom_needed_bytes(ctx);
+    const struct footprint footprint = needed ? footprint_of(ctx) : (struct footprint){0};
+    if (footprint.allocated_bytes > ctx->config->maxmemory_bytes) return NULL; /* no eviction helps */
+    const uint64_t least = least_bytes(ctx->shard, &footprint, needed);
     struct carry *carry = needed ? NULL : command_carry(ctx);
     struct preparation *own = needed || carry ? malloc(sizeof *own) : NULL;
     if (!own) {
@@ -117,10 +129,11 @@ static struct preparation *begin_preparation(const struct command_context *ctx)
     }
     *own = (struct preparation){
         .base.end = end_preparation, .claim = claim_with_margin(ctx->shard, needed), .carry = carry};
+    if (least < needed) own->fallback_bytes = least;
     ctx->session->job = &own->base;
     if (!needed) return own;
     clients_weigh(ctx->shard, ctx->session); /* its request may be as large as the value */
-    if (claim_missing_bytes(ctx->shard, (int64_t)needed) > 0 && !footprint_of(ctx).needs_its_keys &&
+    if (claim_missing_bytes(ctx->shard, (int64_t)needed) > 0 && !footprint.needs_its_keys &&
         blocks_eviction(ctx))
         own->base.step = claim_unlocked;
     return own;
@@ -148,8 +161,15 @@ bool headroom_prepare(const struct command_context *ctx)
 {
     struct preparation *own = ctx->session->job ? preparation_of(ctx->session) : begin_preparation(ctx);
     if (!own) return true;
-    if (own->base.step) return !own->claim.needed_bytes;
-    if (!claim_advance(ctx->shard, &ctx->session->held, &own->claim)) return false;
+    if (own->base.step ? own->claim.needed_bytes
+                       : !claim_advance(ctx->shard, &ctx->session->held, &own->claim))
+        return false;
+    if (!own->claim.fits && own->fallback_bytes) {
+        own->claim = claim_for(own->fallback_bytes);
+        own->fallback_bytes = 0;
+        return false;
+    }
+    if (own->base.step) return true;
     if (own->claim.fits && !own->carry) own->carry = command_carry(ctx);
     return !own->carry || copy_some(ctx, own->carry);
 }
@@ -165,22 +185,23 @@ static const struct memory_claim *granted_claim(const struct command_context *ct
 bool headroom_admit(struct command_context *ctx)
 {
     const uint64_t needed = granted_claim(ctx) ? 0 : headroom_needed_bytes(ctx);
-    const int64_t missing = needed ? claim_missing_bytes(ctx->shard, (int64_t)needed) : 0;
-    if (missing <= 0 || !footprint_of(ctx).may_be_refused) return true;
+    if (!needed) return true;
+    const struct footprint footprint = footprint_of(ctx);
+    const int64_t least = (int64_t)least_bytes(ctx->shard, &footprint, needed);
+    const int64_t excess = (int64_t)(footprint.allocated_bytes - ctx->config->maxmemory_bytes);
+    const int64_t missing = !least ? 0 : excess > 0 ? excess : claim_missing_bytes(ctx->shard, least);
+    if (missing <= 0) return true;
     reply_errorf(ctx->reply,
-                 "OOM '%s' needs %llu bytes for copies of the value, %lld more than 'maxmemory' allows",
-                 ctx->command->name, (unsigned long long)needed, (long long)missing);
+                 "OOM '%s' needs %lld bytes for copies of the value, %lld more than 'maxmemory' allows",
+                 ctx->command->name, (long long)least, (long long)missing);
     return false;
 }
 
-bool command_may_grow(const struct command_context *ctx, uint64_t bytes, uint64_t value_bytes)
+int64_t headroom_free_for_command(const struct command_context *ctx)
 {
-    const uint64_t limit = ctx->config->maxmemory_bytes;
-    if (!limit || ctx->obeys || bytes <= UNCHECKED_BYTES) return true;
-    if (ctx->config->maxmemory_policy != CONFIG_POLICY_NOEVICTION) return value_bytes <= limit;
-    if (!ctx->shard) return bytes <= limit;
-    const int64_t claimed = granted_claim(ctx) ? granted_claim(ctx)->bytes : 0;
-    return (int64_t)bytes <= claimed - memory_excess(ctx->shard);
+    if (!claim_is_bounded(ctx->shard) || ctx->obeys) return INT64_MAX;
+    const struct memory_claim *claim = ctx->resumes ? NULL : granted_claim(ctx); /* a waiter has none */
+    return (claim ? claim->bytes : 0) - memory_excess(ctx->shard);
 }
 
 /* ---- others that need room ---- */

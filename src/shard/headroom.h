@@ -2,9 +2,9 @@
  *
  * The rule for a command of any type: its footprint (command/key/footprint.h) is what it allocates, and a
  * copy of its changes for each sink. It may use a part of the headroom above maxmemory for that, and claims
- * anything more (claim.h). If eviction cannot free enough, the command is refused if it may be, and else runs
- * all the same. A transaction waits as a whole, for the size of its requests. The commands within it or
- * within a script cannot wait.
+ * anything more (claim.h). If eviction cannot free enough, the command claims only its least, and is refused
+ * without that. One that allocates more than maxmemory is refused at once. A transaction waits as a whole,
+ * for the size of its requests. The commands within it or within a script cannot wait.
  *
  * It waits as the session's job, with its partitions locked, so that its own keys stay. If these partitions
  * have so many keys that eviction needs them, the job runs without locks instead.
@@ -23,7 +23,8 @@ static inline bool headroom_concerns(const struct command *command, const struct
                                                footprint_request_bytes(argv, argc) > FOOTPRINT_LARGE_REQUEST);
 }
 
-uint64_t headroom_needed_bytes(const struct command_context *ctx); /* 0: too few to matter */
+int64_t headroom_free_for_command(const struct command_context *ctx); /* command_context.free_bytes */
+uint64_t headroom_needed_bytes(const struct command_context *ctx);    /* 0: too few to matter */
 
 /* Claims the memory, and then copies a large value in steps. False: the session has a job for that, and this
  * is called again in a later iteration. The caller ends the job after the handler. */

@@ -4,6 +4,7 @@
 #include "shard/clients/console.h"
 #include "shard/clients/input_flow.h"
 #include "shard/disk_wait.h"
+#include "shard/headroom.h"
 #include "shard/hooks.h"
 #include "shard/pubsub/pubsub.h"
 #include "shard/take.h"
@@ -82,6 +83,7 @@ struct shard *shard_create(struct node *node, uint16_t index, struct io *io, con
     for (int i = 0; i < SHARDS_MAX; i++) reply_init(&shard->feed[i], 2);
     shard->ctx = (struct command_context){
         .env = &shard->env, .config = &shard->config, .partitions = node->partitions, .shard = shard};
+    shard->ctx.free_bytes = headroom_free_for_command;
     memory_tell_changes(shard); /* replaces the count of an earlier shard with this index */
     configure_core(shard);
     users_begin(shard);

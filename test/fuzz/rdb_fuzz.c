@@ -62,7 +62,7 @@ static int on_field(void *context, struct slice field, struct slice value, int64
 
 static int read_value(uint8_t type, const void *bytes, size_t len, struct seen *seen, size_t *used)
 {
-    struct rdb_visitor visitor = {seen, on_begin, on_element, on_element, on_member, on_field, NULL};
+    struct rdb_visitor visitor = {seen, on_begin, on_element, on_element, on_member, on_field, NULL, NULL};
     return rdb_read_value(type, bytes, len, &visitor, used);
 }
 

@@ -327,6 +327,7 @@ SLOW = [
     busy('resident', 'test/blackbox/memory/resident_test.py --server {server} --shards 2', parts=2),
     busy('large-operations', 'test/blackbox/memory/large_operations_test.py --server {server} --shards 2'),
     busy('large-keys', 'test/blackbox/memory/large_keys_test.py --server {server} --shards 2'),
+    busy('large-results', 'test/blackbox/memory/large_results_test.py --server {server} --shards 2'),
     busy('lazyfree', 'test/blackbox/memory/lazyfree_test.py --server {server}'),
     busy('memory', 'test/blackbox/memory/memory_test.py --server {server}', parts=2),
     waiting('restarted-cache', 'test/blackbox/memory/restarted_cache_test.py --server {server} --shards 2'),
@@ -434,8 +435,8 @@ ROTATING = {
 # These run on the release build, without DCHECKs.
 ON_RELEASE = {
     # They measure memory or work.
-    'backpressure', 'eviction-pace', 'headroom', 'large-keys', 'large-operations', 'lazyfree', 'memory', 'resident',
-    'small-start', 'tune-node',
+    'backpressure', 'eviction-pace', 'headroom', 'large-keys', 'large-operations', 'large-results', 'lazyfree',
+    'memory', 'resident', 'small-start', 'tune-node',
     # Another suite runs the same program with DCHECKs.
     'acl-1', 'blocking-1', 'client-redis-py-active-active', 'client-redis-py-consistent', 'client-redis-py-partitioned',
     'concurrency-1', 'differential-1', 'eval-1', 'events-1', 'followers-1', 'pubsub-1', 'server-commands-1',

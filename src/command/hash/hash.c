@@ -2,6 +2,7 @@
  * are Redis's. Compared with a real Redis by test/differential and
  * test/blackbox/commands/hash_set_test.py. */
 #include "command/hash/hash.h"
+#include "command/room.h"
 
 #include "base/mutant.h"
 #include <math.h>
@@ -226,8 +227,10 @@ void cmd_hmget(struct command_context *ctx)
     struct entry entry;
     if (!command_open_read_typed(ctx, 1, ITEM_HASH, &entry)) return;
     hash_drop_due_together(ctx, &entry, 2, ctx->argc - 2);
+    const size_t start = reply_len(ctx->reply);
     reply_array(ctx->reply, (uint64_t)ctx->argc - 2);
-    for (int i = 2; i < ctx->argc; i++) reply_field(ctx, &entry, ctx->argv[i]);
+    for (int i = 2; i < ctx->argc && command_reply_has_room(ctx, start); i++)
+        reply_field(ctx, &entry, ctx->argv[i]);
 }
 
 void cmd_hexists(struct command_context *ctx)

@@ -40,10 +40,9 @@ static void reply_with_repeats(struct command_context *ctx, const struct value *
     struct hash_field field;
     size_t start = reply_len(ctx->reply);
     reply_header_of(ctx->reply, n, with_values);
-    while (n-- > 0 && !ctx->reply->failed) {
+    while (n-- > 0 && sample_may_repeat(ctx, start)) {
         draw_live(ctx, hash, &field);
         reply_one(ctx->reply, &field, with_values);
-        if (reply_len(ctx->reply) - start > SAMPLE_REPLY_MAX) ctx->reply->failed = true;
     }
 }
 

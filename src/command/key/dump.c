@@ -2,6 +2,7 @@
  * matter (store/rdb/rdb.h); here are arguments, order of checks and replies. Compared with a real Redis by
  * test/blackbox/commands/dump_test.py. */
 #include "command/command.h"
+#include "command/room.h"
 #include "command/losses.h"
 #include "resp/reply_move.h"
 #include "store/rdb/rdb_module.h"
@@ -82,11 +83,12 @@ static bool parse_ttl(struct command_context *ctx, bool absolute, int64_t *deadl
     return true;
 }
 
-/* The deadline has passed: the payload must be good all the same, and what was there goes. */
-static int restore_nothing(struct entry *entry, struct slice payload)
+/* If the deadline has passed, the payload must be good all the same, and what was there goes. */
+static int restore(struct command_context *ctx, struct entry *entry, int64_t deadline_ms, bool past)
 {
-    int result = rdb_object_check(entry, payload);
-    if (result != RDB_OK || !entry->item) return result;
+    int result =
+        rdb_object_restore_within(entry, ctx->argv[3], deadline_ms, past, command_value_room_bytes(ctx));
+    if (result != RDB_OK || !past || !entry->item) return result;
     CHECK(mutate_key_delete(entry, RECORD_DELETED) == VALUE_OK);
     entry_notify(entry, CONFIG_EVENT_GENERIC, "del");
     return RDB_OK;
@@ -138,7 +140,7 @@ void cmd_restore(struct command_context *ctx)
     bool past = deadline_ms != ITEM_NO_DEADLINE && deadline_ms <= command_past_ms(ctx);
     const int old_type = entry_type_before(&entry);
     struct rdb_dump_head head;
-    switch (past ? restore_nothing(&entry, payload) : rdb_object_restore(&entry, payload, deadline_ms)) {
+    switch (restore(ctx, &entry, deadline_ms, past)) {
     case RDB_OK:
         if (!past && rdb_read_dump_head(payload.ptr, payload.len, &head) == RDB_OK && head.has_key_metadata)
             command_warn_of_losses(ctx);

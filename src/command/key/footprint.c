@@ -23,18 +23,14 @@ static uint64_t dump_bytes(const struct entry *entry)
     return type->rdb_bytes ? type->rdb_bytes(&entry->value) : entry_memory(entry);
 }
 
-static bool is_of_module(enum item_type type)
-{
-    return type == ITEM_JSON || type == ITEM_BLOOM;
-}
-
 static struct footprint of_storing(const struct partition *to, enum item_type type, uint64_t bytes)
 {
     /* To give a document its dots, a member serializes it and builds it again. */
     const bool is_rebuilt = type == ITEM_JSON && to->slab.has_meta;
+    const bool is_of_module = type == ITEM_JSON || type == ITEM_BLOOM;
     return (struct footprint){.allocated_bytes = is_rebuilt ? 3 * bytes : bytes,
                               .recorded_bytes = bytes,
-                              .may_be_refused = is_of_module(type)};
+                              .vital = is_of_module ? FOOTPRINT_ALL : FOOTPRINT_ALLOCATED};
 }
 
 static struct footprint of_copy(const struct command_context *ctx, const struct entry *from)
@@ -86,32 +82,75 @@ static struct footprint of_restore(const struct command_context *ctx)
 static struct footprint of_union(const struct command_context *ctx)
 {
     const bool is_sorted = ctx->command->handler == cmd_zunionstore;
-    int64_t count = ctx->argc - 2;
+    const bool is_bitop = ctx->command->handler == cmd_bitop;
+    const int first = is_sorted || is_bitop ? 3 : 2;
+    int64_t count = ctx->argc - first;
     uint64_t bytes = 0;
     struct entry entry;
     if (is_sorted && (!number_parse_i64(ctx->argv[2].ptr, ctx->argv[2].len, &count) || count > ctx->argc - 3))
         count = 0;
     for (int i = 0; i < count; i++) {
-        if (!footprint_peek(ctx, ctx->argv[2 + is_sorted + i], ctx->db, &entry)) continue;
+        if (!footprint_peek(ctx, ctx->argv[first + i], ctx->db, &entry)) continue;
         const enum item_type type = item_type(entry.item);
-        if (type != ITEM_SET && !(is_sorted && type == ITEM_ZSET)) return (struct footprint){0};
+        if (type != (is_bitop ? ITEM_STRING : ITEM_SET) && !(is_sorted && type == ITEM_ZSET))
+            return (struct footprint){0};
         if (entry_memory(&entry) > bytes) bytes = entry_memory(&entry);
     }
-    return (struct footprint){.allocated_bytes = bytes, .recorded_bytes = bytes, .needs_its_keys = true};
+    const unsigned copies = is_bitop ? 2U + command_arg_is(ctx, 1, "ONE") : 1; /* it computes in a buffer */
+    return (struct footprint){copies * bytes, bytes, FOOTPRINT_ALLOCATED, .needs_its_keys = true};
+}
+
+/* 0 for anything but an offset. */
+static uint64_t offset_in(struct slice text, unsigned skip)
+{
+    int64_t number;
+    return number_parse_i64(text.ptr + skip, text.len - skip, &number) && number > 0 ? (uint64_t)number : 0;
+}
+
+/* Where the write of SETRANGE, SETBIT or BITFIELD ends, within a few bytes. */
+static uint64_t written_end(const struct command_context *ctx)
+{
+    const struct slice *argv = ctx->argv;
+    uint64_t last_bit = 0;
+    if (ctx->command->handler == cmd_setrange) return argv[3].len ? offset_in(argv[2], 0) + argv[3].len : 0;
+    if (ctx->command->handler == cmd_setbit) return offset_in(argv[2], 0) / 8 + 1;
+    for (int i = 2; i + 3 < ctx->argc; i++) {
+        if (!command_arg_is(ctx, i, "SET") && !command_arg_is(ctx, i, "INCRBY")) continue;
+        const bool is_index = argv[i + 1].len && argv[i + 2].len && argv[i + 2].ptr[0] == '#';
+        const uint64_t bit = offset_in(argv[i + 2], is_index) * (is_index ? offset_in(argv[i + 1], 1) : 1);
+        if (bit > last_bit) last_bit = bit;
+    }
+    return last_bit / 8 + 9;
+}
+
+/* A string that outgrows its capacity moves to a new allocation. */
+static struct footprint of_string_edit(const struct command_context *ctx)
+{
+    struct entry entry;
+    struct item_large large = {0};
+    const bool appends = ctx->command->handler == cmd_append;
+    uint64_t end = appends ? ctx->argv[2].len : written_end(ctx);
+    if (!appends && end <= FOOTPRINT_LARGE_REQUEST) return (struct footprint){0};
+    const bool exists = footprint_peek(ctx, ctx->argv[1], ctx->db, &entry);
+    if (exists && item_type(entry.item) != ITEM_STRING) return (struct footprint){0};
+    if (exists && item_representation(entry.item) == ITEM_LARGE)
+        memcpy(&large, entry.value.bytes, sizeof large);
+    if (appends) end += large.len;
+    if (end > (uint64_t)ctx->config->proto_max_bulk_len + 8) return (struct footprint){0}; /* an error */
+    return (struct footprint){end > large.capacity ? end : 0, footprint_request_bytes(ctx->argv, ctx->argc),
+                              FOOTPRINT_ALLOCATED, .needs_its_keys = exists};
 }
 
 static struct footprint of_dumps(const struct command_context *ctx)
 {
-    struct footprint footprint = {.needs_its_keys = true};
+    struct footprint footprint = {.vital = FOOTPRINT_ALLOCATED, .needs_its_keys = true};
     struct command_keys keys;
     struct entry entry;
     command_keys(ctx->command, ctx->argv, (size_t)ctx->argc, &keys);
     for (const struct command_key_range *range = keys.range; range < keys.range + keys.range_count; range++)
-        for (uint32_t i = 0; i < range->count; i++) {
-            if (!footprint_peek(ctx, ctx->argv[range->first + i * range->step], ctx->db, &entry)) continue;
-            footprint.allocated_bytes += dump_bytes(&entry);
-            footprint.may_be_refused |= is_of_module(item_type(entry.item));
-        }
+        for (uint32_t i = 0; i < range->count; i++)
+            if (footprint_peek(ctx, ctx->argv[range->first + i * range->step], ctx->db, &entry))
+                footprint.allocated_bytes += dump_bytes(&entry);
     return footprint;
 }
 
@@ -157,11 +196,11 @@ static struct footprint of_request(const struct command_context *ctx)
         return (struct footprint){0};
     if (!(ctx->command->categories & COMMAND_CATEGORY_JSON))
         return (struct footprint){.allocated_bytes = bytes, .recorded_bytes = bytes};
-    /* A cache does not refuse a SET for its size, and within a transaction it cannot make room first. */
+    /* Within a transaction a cache cannot make room first, and takes a document as it takes a string. */
     const bool evicts = ctx->config->maxmemory_policy != CONFIG_POLICY_NOEVICTION;
     return (struct footprint){.allocated_bytes = bytes + bytes / 8,
                               .recorded_bytes = bytes,
-                              .may_be_refused = !(ctx->in_multi && evicts)};
+                              .vital = ctx->in_multi && evicts ? FOOTPRINT_NONE : FOOTPRINT_ALL};
 }
 
 struct footprint command_footprint(const struct command_context *ctx)
@@ -170,7 +209,12 @@ struct footprint command_footprint(const struct command_context *ctx)
     struct entry from;
     const bool is_migrate = !(command->flags & (COMMAND_COPIES | COMMAND_DENYOOM));
     if (command->handler == cmd_restore) return of_restore(ctx);
-    if (command->handler == cmd_sunionstore || command->handler == cmd_zunionstore) return of_union(ctx);
+    if (command->handler == cmd_sunionstore || command->handler == cmd_zunionstore ||
+        command->handler == cmd_bitop)
+        return of_union(ctx);
+    if (command->flags & COMMAND_COPIES &&
+        command->categories & (COMMAND_CATEGORY_STRING | COMMAND_CATEGORY_BITMAP))
+        return of_string_edit(ctx);
     if (is_migrate || command->handler == cmd_dump) return of_dumps(ctx);
     if (!(command->flags & COMMAND_COPIES) ||
         command->categories & (COMMAND_CATEGORY_JSON | COMMAND_CATEGORY_BLOOM))

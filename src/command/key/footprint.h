@@ -10,8 +10,10 @@
 struct footprint {
     uint64_t allocated_bytes; /* by the command itself */
     uint64_t recorded_bytes;  /* of its changes, which the WAL, the peers and the replicas each buffer */
-    bool may_be_refused;      /* not for the core types: programs rely on Redis, which never does that */
-    bool needs_its_keys;      /* it copies or fills a stored value, which must not be evicted for it */
+    /* What it is refused without. A plain request is in memory already, and the changes of the core types
+     * can go to a file and to a repair. */
+    enum { FOOTPRINT_NONE, FOOTPRINT_ALLOCATED, FOOTPRINT_ALL } vital;
+    bool needs_its_keys; /* it copies or fills a stored value, which must not be evicted for it */
 };
 
 /* For a write, DUMP or MIGRATE, whose partitions are locked. It changes nothing. */
@@ -26,9 +28,6 @@ static inline uint64_t footprint_request_bytes(const struct slice *argv, int arg
     for (int i = 1; i < argc; i++) bytes += argv[i].len;
     return bytes;
 }
-
-/* shard/headroom.c: may a command reserve so much more for a value that has `value_bytes` afterwards? */
-bool command_may_grow(const struct command_context *ctx, uint64_t bytes, uint64_t value_bytes);
 
 /* bloom/write_commands.c: what BF.MADD or BF.INSERT allocates at most. */
 uint64_t bloom_footprint_bytes(const struct command_context *ctx);

@@ -12,6 +12,7 @@
  * bytes for each element up to there, twice.
  */
 #include "command/command.h"
+#include "command/room.h"
 
 #include "base/mutant.h"
 #include <stdlib.h>
@@ -50,7 +51,9 @@ struct sort {
     uint64_t count, room;  /* of them; when it is full only those stay that may be shown */
     uint64_t seen;         /* elements that came */
     uint64_t first, shown; /* what LIMIT leaves */
-    bool invalid;          /* one has no number */
+    uint64_t result_max;   /* bytes: with GET it can be many times as large as the source */
+    size_t reply_start;
+    bool invalid; /* one has no number */
     struct sort_chunk *arena;
     char *buffer; /* for a key's name or a number's text */
     size_t buffer_len;
@@ -380,7 +383,9 @@ static bool limit(struct sort *sort, uint64_t count)
         sort->limit_count >= 0 && (uint64_t)sort->limit_count < left ? (uint64_t)sort->limit_count : left;
     sort->room = sort->unsorted ? sort->shown : 2 * (first + sort->shown) + LIMIT(sort_room);
     if (sort->room > count) sort->room = count;
-    sort->elements = malloc((sort->room + 1) * sizeof sort->elements[0]);
+    const uint64_t bytes = (sort->room + 1) * sizeof sort->elements[0];
+    sort->elements = command_has_room(sort->ctx, bytes) ? malloc(bytes) : NULL;
+    sort->result_max += command_room_bytes(sort->ctx) - bytes;
     return sort->elements != NULL;
 }
 
@@ -449,6 +454,7 @@ static bool load(struct sort *sort)
         sort->alpha = true;
         sort->by.ptr = NULL;
     }
+    sort->result_max = entry_memory(&entry);
     if (!limit(sort, entry_count(&entry))) {
         command_out_of_memory(sort->ctx);
         return false;
@@ -490,17 +496,21 @@ static bool each_value(struct sort *sort, bool (*put)(void *context, struct slic
 
 static bool put_reply(void *context, struct slice value)
 {
+    const struct sort *sort = context;
+    struct reply *reply = sort->ctx->reply;
+    if (reply_len(reply) - sort->reply_start + value.len > sort->result_max) return false;
     if (value.ptr)
-        reply_bulk_slice(context, value);
+        reply_bulk_slice(reply, value);
     else
-        reply_null(context);
+        reply_null(reply);
     return true;
 }
 
 static bool put_list(void *context, struct slice value)
 {
+    struct build *build = context;
     if (!value.ptr) value = SLICE("");
-    return list_push(context, LIST_TAIL, &value, 1) == VALUE_OK;
+    return build_has_room(build, value.len) && list_push(&build->value, LIST_TAIL, &value, 1) == VALUE_OK;
 }
 
 static void store(struct sort *sort, uint64_t result_len)
@@ -518,7 +528,8 @@ static void store(struct sort *sort, uint64_t result_len)
         return;
     }
     build_begin(&build, target.partition, ITEM_LIST, LIST_EMPTY_AREA, list_free);
-    bool built = each_value(sort, put_list, &build.value) && !sort->failed && !sort->strays;
+    build_limit(&build, sort->result_max);
+    bool built = each_value(sort, put_list, &build) && !sort->failed && !sort->strays;
     if (built) list_encoding_settle(&build.value, (int)ctx->config->list_max_listpack_size);
     command_open(ctx, sort->store_at, &target); /* the look-ups may have met expired keys */
     const int old_type = entry_type_before(&target);
@@ -538,7 +549,7 @@ static void run(struct sort *sort)
     if (!parse_options(sort) || !load(sort)) return;
     if (!sort->invalid && !sort->unsorted) put_in_order(sort);
     uint64_t result_len = sort->shown * (uint64_t)(sort->gets ? sort->gets : 1);
-    const size_t start = reply_len(ctx->reply);
+    const size_t start = sort->reply_start = reply_len(ctx->reply);
     if (sort->strays) {
         reply_error(ctx->reply, command_not_served);
         return;
@@ -551,7 +562,10 @@ static void run(struct sort *sort)
         store(sort, result_len);
     } else {
         reply_array(ctx->reply, result_len);
-        each_value(sort, put_reply, ctx->reply);
+        if (!each_value(sort, put_reply, sort)) {
+            reply_take_back(ctx->reply, start);
+            command_out_of_memory(ctx);
+        }
         ctx->reply->failed |= sort->failed;
     }
     if (!sort->strays) return;

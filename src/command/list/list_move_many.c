@@ -1,6 +1,7 @@
 /* LMOVEM and BLMOVEM. The elements are pushed first, which may fail, and then removed, which cannot.
  * Tests: test/blackbox/commands/newest_test.py. */
 #include "command/list/list.h"
+#include "command/room.h"
 
 #include <stdlib.h>
 
@@ -45,19 +46,21 @@ static char *detach(struct slice *elements, uint32_t count)
 
 /* False: no memory, and nothing has changed. */
 static bool push_range(const struct entry *source, struct entry *target, const struct move *move,
-                       uint32_t first, uint32_t count)
+                       uint32_t first, uint32_t count, uint64_t room_bytes)
 {
     struct list_iter iter;
-    struct slice *elements = calloc(count, sizeof *elements);
+    uint64_t bytes = count * sizeof(struct slice);
+    struct slice *elements = bytes <= room_bytes ? calloc(count, sizeof *elements) : NULL;
     if (!elements) return false;
     const bool is_backward = move->reverses != (move->to == LIST_HEAD);
     list_iter_seek(&source->value, first, &iter);
     for (uint32_t i = 0; i < count; i++)
         CHECK(list_iter_next(&iter, &elements[is_backward ? count - 1 - i : i]));
     const bool is_same = source->item == target->item;
-    char *copies = is_same ? detach(elements, count) : NULL;
-    const bool is_pushed =
-        (copies || !is_same) && mutate_list_push(target, move->to, elements, count) == VALUE_OK;
+    for (uint32_t i = 0; i < count; i++) bytes += elements[i].len << is_same;
+    char *copies = is_same && bytes <= room_bytes ? detach(elements, count) : NULL;
+    const bool is_pushed = (is_same ? copies != NULL : bytes <= room_bytes) &&
+                           mutate_list_push(target, move->to, elements, count) == VALUE_OK;
     free(copies);
     free(elements);
     return is_pushed;
@@ -78,7 +81,7 @@ static void move_many(struct command_context *ctx, const struct move *move, cons
     const uint32_t count = move->count < present ? (uint32_t)move->count : present;
     const uint32_t first = move->from == LIST_HEAD ? 0 : present - count;
     const uint32_t shift = source.item == target.item && move->to == LIST_HEAD ? count : 0;
-    if (!push_range(&source, &target, move, first, count)) {
+    if (!push_range(&source, &target, move, first, count, command_value_room_bytes(ctx))) {
         command_out_of_memory(ctx);
         return;
     }

@@ -3,6 +3,7 @@
  * (store/mutate/build.h); the others go to the reply as they are found. Compared with a real Redis by
  * test/blackbox/commands/hash_set_test.py. */
 #include "command/command.h"
+#include "command/room.h"
 
 #include "base/mutant.h"
 #include <stdlib.h>
@@ -99,7 +100,8 @@ static bool take_into_build(void *context, struct slice member)
     int64_t value;
     if (result->only_integers && !number_parse_i64(member.ptr, member.len, &value))
         result->only_integers = false;
-    result->failed = set_add(&result->build.value, &result->config, member, &added) != VALUE_OK;
+    result->failed = !build_has_room(&result->build, member.len) ||
+                     set_add(&result->build.value, &result->config, member, &added) != VALUE_OK;
     return !result->failed;
 }
 
@@ -110,6 +112,7 @@ static void result_begin(struct command_context *ctx, int key_index, bool intset
     result->only_integers = true;
     result->failed = false;
     build_begin(&result->build, command_partition(ctx, &key), ITEM_SET, SET_EMPTY_AREA, set_free);
+    build_limit(&result->build, command_value_room_bytes(ctx));
     set_start(&result->build.value, intset);
 }
 

@@ -20,10 +20,7 @@ static void reply_with_repeats(struct command_context *ctx, const struct value *
 {
     size_t start = reply_len(ctx->reply);
     reply_array(ctx->reply, n);
-    while (n-- > 0 && !ctx->reply->failed) {
-        reply_random(ctx, set);
-        if (reply_len(ctx->reply) - start > SAMPLE_REPLY_MAX) ctx->reply->failed = true;
-    }
+    while (n-- > 0 && sample_may_repeat(ctx, start)) reply_random(ctx, set);
 }
 
 static void reply_by_selection(struct command_context *ctx, const struct value *set, uint64_t n)

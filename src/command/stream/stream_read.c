@@ -1,6 +1,7 @@
 /* XREAD and XREADGROUP. All arguments, keys and groups are checked before the first entry is delivered.
  * Compared with a real Redis by test/blackbox/commands/stream_group_test.py. */
 #include "command/stream/stream.h"
+#include "command/room.h"
 
 #include <stdlib.h>
 #include "base/mutant.h"
@@ -548,6 +549,7 @@ static void read_streams(struct command_context *ctx, bool by_group)
     struct read read = {.by_group = by_group, .count = UINT64_MAX, .bytes_before = reply_size(ctx->reply)};
     struct answer answer = {0};
     struct opened opened;
+    const size_t start = reply_len(ctx->reply);
     if (!parse_options(ctx, &read)) return;
     if (by_group && ctx->env->peers && read.count > PEERS_MOST) read.count = PEERS_MOST;
     if (by_group && !read.group) {
@@ -558,6 +560,7 @@ static void read_streams(struct command_context *ctx, bool by_group)
         return;
     for (int i = 0; i < read.streams && wants_stream(ctx, &read, &answer); i++) {
         if (!command_holds(ctx, read.first + i)) continue;
+        if (!by_group && !command_reply_has_room(ctx, start)) return; /* it has reserved nothing */
         if (read.streams > 1) CHECK(open_stream(ctx, &read, i, &opened));
         if (UNLIKELY(ctx->stock != NULL))
             count_stock(ctx, &read, &opened);

@@ -3,6 +3,7 @@
  * walk back, which therefore is Redis's. O(a * b) time and 4 bytes each; the table's size is bounded by
  * proto-max-bulk-len. Compared with a real Redis by test/blackbox/commands/string_test.py. */
 #include "command/command.h"
+#include "command/room.h"
 
 #include <stdlib.h>
 
@@ -54,6 +55,10 @@ static bool allocate(struct command_context *ctx, struct lcs *lcs)
     if (overflow || bytes > (uint64_t)ctx->config->proto_max_bulk_len) {
         reply_error(ctx->reply,
                     "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len");
+        return false;
+    }
+    if (!command_has_room(ctx, bytes)) {
+        command_out_of_memory(ctx);
         return false;
     }
     lcs->lengths = malloc(bytes);

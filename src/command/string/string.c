@@ -2,6 +2,7 @@
  * changed by the string mutators only. Order of checks and texts are Redis's. Compared with a real Redis by
  * test/differential and test/blackbox/commands/string_test.py. */
 #include "command/command.h"
+#include "command/room.h"
 
 #include "base/mutant.h"
 #include "command/string/condition.h"
@@ -42,8 +43,9 @@ void cmd_get(struct command_context *ctx)
 void cmd_mget(struct command_context *ctx)
 {
     struct entry entry;
+    const size_t start = reply_len(ctx->reply);
     reply_array(ctx->reply, (uint64_t)ctx->argc - 1);
-    for (int i = 1; i < ctx->argc; i++) {
+    for (int i = 1; i < ctx->argc && command_reply_has_room(ctx, start); i++) {
         if (command_open_read(ctx, i, &entry) && item_type(entry.item) == ITEM_STRING)
             reply_string(ctx, &entry);
         else

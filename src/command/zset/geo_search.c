@@ -7,6 +7,7 @@
  * distances the order is that of the walk. Compared with a real Redis by test/differential.
  */
 #include "command/zset/geo.h"
+#include "command/room.h"
 
 #include <stdlib.h>
 
@@ -242,7 +243,8 @@ static void heap_sink(struct found *heap, uint64_t count, uint64_t at, struct fo
 static bool grow(struct search *search)
 {
     uint64_t room = search->room ? search->room * 2 : 64;
-    struct found *grown = realloc(search->found, room * sizeof *grown);
+    const uint64_t bytes = room * sizeof(struct found);
+    struct found *grown = command_has_room(search->ctx, bytes) ? realloc(search->found, bytes) : NULL;
     search->failed = !grown;
     if (!grown) return false;
     search->found = grown;
@@ -324,10 +326,12 @@ static bool store_found(struct search *search, const char *event)
     struct zset_outcome outcome;
     bool stored = true;
     build_begin(&build, command_partition(ctx, &key), ITEM_ZSET, ZSET_EMPTY_AREA, zset_free);
+    build_limit(&build, command_value_room_bytes(ctx));
     for (uint64_t i = 0; i < search->found_count && stored; i++) {
         const struct found *found = &search->found[i];
         double score = search->store_distance ? found->distance / search->metres : found->score;
-        stored = zset_set(&build.value, &limits, found->member, score, &outcome) == VALUE_OK;
+        stored = build_has_room(&build, found->member.len) &&
+                 zset_set(&build.value, &limits, found->member, score, &outcome) == VALUE_OK;
     }
     stored = stored && zset_store(ctx, &build, search->store_at, event);
     if (!stored) build_drop(&build);

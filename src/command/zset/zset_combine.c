@@ -7,6 +7,7 @@
  * Redis by test/differential.
  */
 #include "command/zset/zset.h"
+#include "command/room.h"
 
 #include <math.h>
 #include <stdlib.h>
@@ -185,7 +186,7 @@ static bool decide_sum(void *context, bool existed, double old, double *score)
     return true;
 }
 
-static bool add_union(struct combination *c, struct value *result, const struct zset_limits *limits)
+static bool add_union(struct combination *c, struct build *result, const struct zset_limits *limits)
 {
     struct source_iter iter;
     struct slice member;
@@ -197,7 +198,9 @@ static bool add_union(struct combination *c, struct value *result, const struct 
         source_iter_begin(&iter, source);
         while (source_iter_next(&iter, &member, &addend.score)) {
             addend.score = weighted(source, c->aggregate == COUNT ? 1 : addend.score);
-            if (zset_change(result, limits, member, decide_sum, &addend, &outcome) != VALUE_OK) return false;
+            if (!build_has_room(result, member.len) ||
+                zset_change(&result->value, limits, member, decide_sum, &addend, &outcome) != VALUE_OK)
+                return false;
         }
     }
     return true;
@@ -227,7 +230,7 @@ static bool in_none(const struct combination *c, struct slice member)
 
 /* The members of the first source that pass; into `result`, if there is one. *count: how many, at most
  * c->limit. */
-static bool add_filtered(struct combination *c, struct value *result, const struct zset_limits *limits,
+static bool add_filtered(struct combination *c, struct build *result, const struct zset_limits *limits,
                          int64_t *count)
 {
     struct source_iter iter;
@@ -239,7 +242,9 @@ static bool add_filtered(struct combination *c, struct value *result, const stru
     source_iter_begin(&iter, &c->sources[0]);
     while ((c->limit == 0 || *count < c->limit) && source_iter_next(&iter, &member, &score)) {
         if (!(c->operation == DIFFERENCE ? in_none(c, member) : in_all(c, member, &score))) continue;
-        if (result != NULL && zset_set(result, limits, member, score, &outcome) != VALUE_OK) return false;
+        if (result != NULL && (!build_has_room(result, member.len) ||
+                               zset_set(&result->value, limits, member, score, &outcome) != VALUE_OK))
+            return false;
         ++*count;
     }
     return true;
@@ -285,9 +290,10 @@ static void combine_sources(struct command_context *ctx, struct combination *c, 
     struct zset_limits limits = mutate_zset_limits(ctx->env);
     int64_t count;
     build_begin(&build, partition, ITEM_ZSET, ZSET_EMPTY_AREA, zset_free);
+    build_limit(&build, command_value_room_bytes(ctx));
     zset_encoding_hint(&build.value, &limits, UINT64_MAX, 0); /* keeps -0.0 until the encoding is settled */
-    bool done = c->operation == UNION ? add_union(c, &build.value, &limits)
-                                      : add_filtered(c, &build.value, &limits, &count);
+    bool done =
+        c->operation == UNION ? add_union(c, &build, &limits) : add_filtered(c, &build, &limits, &count);
     if (done && store && zset_store(ctx, &build, 1, ctx->command->name)) return;
     if (done && !store)
         reply_result(ctx, &build.value, c->with_scores);

@@ -1,4 +1,5 @@
 /* Sorted sets: taking from the ends, and random members. Compared with a real Redis by test/differential. */
+#include "command/sample.h"
 #include "command/zset/zset.h"
 
 #include "base/mutant.h"
@@ -148,9 +149,6 @@ void cmd_bzmpop(struct command_context *ctx)
 
 /* ---- ZRANDMEMBER ---- */
 
-/* A reply longer than this is no use to anybody: the connection is closed instead. */
-#define RANDOM_REPLY_MAX (1ull << 30)
-
 static void reply_at_rank(struct command_context *ctx, const struct value *zset, uint32_t rank,
                           bool with_scores)
 {
@@ -169,10 +167,8 @@ static void reply_with_repeats(struct command_context *ctx, const struct value *
     uint32_t count = zset_count(zset);
     size_t start = reply_len(ctx->reply);
     zset_reply_header(ctx->reply, n, with_scores);
-    while (n-- > 0 && !ctx->reply->failed) {
+    while (n-- > 0 && sample_may_repeat(ctx, start))
         reply_at_rank(ctx, zset, (uint32_t)prng_below(ctx->env->prng, count), with_scores);
-        if (reply_len(ctx->reply) - start > RANDOM_REPLY_MAX) ctx->reply->failed = true;
-    }
 }
 
 static int compare_ranks(const void *a, const void *b)

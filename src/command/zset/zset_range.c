@@ -1,6 +1,7 @@
 /* Sorted sets: ranges. ZRANGE and its older kin, ZRANGESTORE, ZREMRANGEBY*. All of them come down to a span
  * of ranks that is replied, stored or removed. Compared with a real Redis by test/differential. */
 #include "command/zset/zset.h"
+#include "command/room.h"
 
 #include "base/mutant.h"
 #include "store/mutate/build.h"
@@ -173,7 +174,7 @@ void cmd_zrevrangebylex(struct command_context *ctx)
 
 /* In the order of the query: a set becomes a skiplist on the way, and what came before has lost its -0.0 by
  * then. */
-static bool copy_span(const struct value *zset, struct zset_span span, bool backward, struct value *target,
+static bool copy_span(const struct value *zset, struct zset_span span, bool backward, struct build *target,
                       const struct zset_limits *limits)
 {
     struct zset_iter iter;
@@ -183,7 +184,9 @@ static bool copy_span(const struct value *zset, struct zset_span span, bool back
     zset_iter_seek(zset, backward ? span.to : span.from, &iter);
     for (uint32_t n = span.to - span.from; n > 0; n--) {
         CHECK(backward ? zset_iter_prev(&iter, &member, &score) : zset_iter_next(&iter, &member, &score));
-        if (zset_set(target, limits, member, score, &outcome) != VALUE_OK) return false;
+        if (!build_has_room(target, member.len) ||
+            zset_set(&target->value, limits, member, score, &outcome) != VALUE_OK)
+            return false;
     }
     return true;
 }
@@ -209,8 +212,9 @@ void cmd_zrangestore(struct command_context *ctx)
     struct build build;
     struct zset_limits limits = mutate_zset_limits(ctx->env);
     build_begin(&build, target.partition, ITEM_ZSET, ZSET_EMPTY_AREA, zset_free);
+    build_limit(&build, command_value_room_bytes(ctx));
     if (query.by == BY_RANK) zset_encoding_hint(&build.value, &limits, span.to - span.from, 0);
-    bool done = copy_span(&source.value, span, query.direction == BACKWARD, &build.value, &limits);
+    bool done = copy_span(&source.value, span, query.direction == BACKWARD, &build, &limits);
     command_open(ctx, 1, &target);
     const int old_type = entry_type_before(&target);
     if (!done || build_store(&build, &target) != VALUE_OK) {

@@ -1,5 +1,6 @@
 /* The arguments, matches, memory and errors of a JSON command. See call.h. */
 #include "json/command/call.h"
+#include "command/room.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -20,7 +21,8 @@ void json_call_begin(struct json_call *call, struct command_context *ctx, int ar
     memset(call, 0, offsetof(struct json_call, root));
     call->ctx = ctx;
     call->reply_start = reply_len(ctx->reply);
-    call->input_bytes = json_request_bytes(call);
+    for (int i = 0; i < ctx->argc; i++) call->request_bytes += ctx->argv[i].len + sizeof(struct slice);
+    call->input_bytes = call->request_bytes;
     /* RedisJSON ignores surplus arguments, and passes them to its replicas. */
     if (argc_max && ctx->argc > argc_max && !ctx->obeys) json_fail_arity(call);
 }
@@ -29,7 +31,7 @@ void json_call_end(struct json_call *call)
 {
     if (json_plan_count(call)) json_plan_apply(call);
     if (call->error) {
-        reply_truncate(call->ctx->reply, call->reply_start);
+        reply_take_back(call->ctx->reply, call->reply_start);
         if (call->error == no_memory)
             command_out_of_memory(call->ctx);
         else if (call->error == wrong_arity)
@@ -84,11 +86,12 @@ static bool fail_path(struct json_call *call)
     return call->path.is_out_of_memory ? json_fail_memory(call) : fail_because(call, call->path.error);
 }
 
-uint64_t json_request_bytes(const struct json_call *call)
+bool json_has_room(struct json_call *call, uint64_t more_bytes)
 {
-    uint64_t bytes = 0;
-    for (int i = 0; i < call->ctx->argc; i++) bytes += call->ctx->argv[i].len + sizeof(struct slice);
-    return bytes;
+    const uint64_t held = buffer_len(&call->found) + buffer_len(&call->edits) + call->block_bytes +
+                          reply_len(call->ctx->reply) - call->reply_start + more_bytes;
+    const uint64_t granted = call->request_bytes + call->largest_bytes;
+    return held <= granted || command_has_room(call->ctx, held - granted) || json_fail_memory(call);
 }
 
 bool json_charge(struct json_call *call, uint64_t work_bytes)
@@ -96,12 +99,13 @@ bool json_charge(struct json_call *call, uint64_t work_bytes)
     call->work_bytes += work_bytes;
     if (call->work_bytes > JSON_ALLOWANCE_BYTES + JSON_WORK_FACTOR * call->input_bytes && !call->ctx->obeys)
         json_fail(call, "ERR the matches or the reply are too large: over 64 MB plus 16 times the document");
-    return !call->error;
+    return !call->error && (call->work_bytes <= ROOM_UNCHECKED_BYTES || json_has_room(call, 0));
 }
 
 void *json_allocate(struct json_call *call, size_t bytes)
 {
     bytes = (bytes + 7) & ~(size_t)7;
+    call->block_bytes += bytes;
     if (!json_charge(call, bytes)) return NULL;
     if (!call->blocks || call->blocks->spare < bytes) {
         const size_t capacity = bytes > BLOCK_BYTES ? bytes : BLOCK_BYTES;
@@ -168,7 +172,9 @@ bool json_open(struct json_call *call, int key_at)
     if (item_type(call->entry.item) != ITEM_JSON)
         return json_fail(call, "WRONGTYPE Existing key has wrong Redis type");
     call->root = (struct json_match){.node = json_node_root(&call->entry.value)};
-    call->input_bytes += call->root.node.group ? entry_memory(&call->entry) : call->root.node.text.len;
+    const uint64_t bytes = call->root.node.group ? entry_memory(&call->entry) : call->root.node.text.len;
+    call->input_bytes += bytes;
+    if (bytes > call->largest_bytes) call->largest_bytes = bytes;
     return true;
 }
 

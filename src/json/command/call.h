@@ -49,8 +49,9 @@ struct json_call {
     const struct json_match *matches;
     size_t match_count;
     size_t settled; /* this many edits are in their final order */
-    uint64_t work_bytes, input_bytes;
-    struct buffer found, edits; /* of struct json_match and struct json_planned */
+    uint64_t work_bytes, input_bytes, request_bytes;
+    uint64_t block_bytes, largest_bytes; /* of json_allocate(); of the documents so far */
+    struct buffer found, edits;          /* of struct json_match and struct json_planned */
     struct buffer scratch, unquoted;
     struct json_block *blocks;
 
@@ -77,8 +78,9 @@ bool json_fail_arity(struct json_call *call);
 bool json_fail_memory(struct json_call *call);
 bool json_fail_absent(struct json_call *call, const char *error); /* a write needs the absent key */
 
+/* May it take so much more? Beside its room (command/room.h), it may hold a copy of one document. */
+bool json_has_room(struct json_call *call, uint64_t more_bytes);
 bool json_charge(struct json_call *call, uint64_t work_bytes);
-uint64_t json_request_bytes(const struct json_call *call);
 /* Memory that lasts as long as the call, or NULL. */
 void *json_allocate(struct json_call *call, size_t bytes);
 struct slice json_keep(struct json_call *call, const void *bytes, size_t len);

@@ -66,7 +66,7 @@ static void revise(struct json_call *call, struct buffer *draft, size_t first)
     const struct json_node root = json_node_of_text((struct slice){draft->begin, buffer_len(draft)});
     struct buffer next = {0};
     const char *copied = draft->begin;
-    for (size_t i = call->settled; i-- > first && !call->error;) {
+    for (size_t i = call->settled; i-- > first && !call->error && json_has_room(call, buffer_len(&next));) {
         const struct json_edit *edit = &json_plan_at(call, i)->edit;
         const bool inserts = edit->verb == JSON_INSERT;
         const struct json_location place = {edit->location.indexes, edit->location.depth - inserts};

@@ -130,9 +130,11 @@ static bool is_within_limits(struct json_call *call)
         if (planned->reach > JSON_DEPTH_MAX) return json_fail(call, JSON_TOO_DEEP);
         bytes += planned->edit.text.len + planned->edit.name.len;
     }
-    if (bytes > JSON_ALLOWANCE_BYTES + json_request_bytes(call) && !call->ctx->obeys)
+    if (bytes > JSON_ALLOWANCE_BYTES + call->request_bytes && !call->ctx->obeys)
         json_fail(call, "ERR the write is too large: the copies of the value for all matches exceed 64 MB");
-    return !call->error;
+    /* The request's own texts have been admitted. Each further copy is stored and recorded. */
+    return !call->error &&
+           json_has_room(call, bytes > call->request_bytes ? 2 * (bytes - call->request_bytes) : 0);
 }
 
 static bool is_last_of_key(const struct json_call *call, size_t i)

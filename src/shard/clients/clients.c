@@ -344,6 +344,14 @@ static void buffer_put(struct shard *shard, char *buffer, size_t capacity)
         free(buffer);
 }
 
+static void return_unused_buffer(struct shard *shard, struct session *s)
+{
+    size_t len, capacity;
+    if (!s->out.begin || reply_len(&s->out)) return;
+    char *buffer = reply_detach(&s->out, &len, &capacity);
+    buffer_put(shard, buffer, capacity);
+}
+
 /* Buffers of the old size that are in use are freed when they come back. */
 void clients_configure(struct shard *shard)
 {
@@ -400,12 +408,8 @@ static __attribute__((noinline)) void release_if_done(struct shard *shard, struc
     unlink_session(shard, s);
     bool counted = s->id != 0;
     const bool is_of_sentinel = s->role == SESSION_OF_SENTINEL;
-    if (s->out.begin) {
-        size_t len, capacity;
-        reply_clear(&s->out);
-        char *buffer = reply_detach(&s->out, &len, &capacity);
-        buffer_put(shard, buffer, capacity);
-    }
+    reply_clear(&s->out);
+    return_unused_buffer(shard, s);
     if (UNLIKELY(shard->node->host.ended != NULL)) shard->node->host.ended(shard->node->host.context, s);
     session_destroy(s);
     if (counted) uncount(shard, is_of_sentinel);
@@ -655,10 +659,6 @@ static void send_output(struct shard *shard, struct session *s)
         }
     } else if (!s->sending && s->flags & SESSION_CLOSE_AFTER_REPLY && !s->multi.running) {
         clients_close(shard, s);
-    } else if (!s->sending && s->out.begin && !s->block) { /* its reply has not needed the buffer */
-        size_t len, capacity;
-        char *buffer = reply_detach(&s->out, &len, &capacity);
-        buffer_put(shard, buffer, capacity);
     }
 }
 
@@ -703,6 +703,7 @@ void clients_flush_output(struct shard *shard)
         s->output_next = NULL;
         s->flags &= ~SESSION_OUTPUT;
         send_output(shard, s);
+        if (s->block || !(s->flags & SESSION_PROXY)) return_unused_buffer(shard, s); /* a proxy reuses it */
         if (UNLIKELY(s->flags & SESSION_MOVING) && !s->sending) clients_detach_if_quiet(shard, s);
         clients_release_if_done(shard, s);
     }

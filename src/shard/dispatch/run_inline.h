@@ -44,7 +44,7 @@ run_handler(struct shard *shard, const struct session *session, struct command_c
     uint32_t errors = ctx->reply->errors;
     size_t reply_start = reply_len(ctx->reply);
     const uint64_t dirty = shard->env.stats.dirty;
-    if (!is_fast && UNLIKELY(command->flags & COMMAND_COPIES) && !headroom_admit(ctx)) {
+    if (!is_fast && UNLIKELY(headroom_concerns(command, ctx->argv, ctx->argc)) && !headroom_admit(ctx)) {
         stats->rejected++;
         meter_error(shard, ctx->reply);
         return;

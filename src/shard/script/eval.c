@@ -30,6 +30,7 @@
 
 #include "base/mark.h"
 #include "base/mutant.h"
+#include "command/room.h"
 #include "io/fiber.h"
 
 #define MEMORY_MAX (1ll << 30) /* of a Lua state; never more than half of the machine's */
@@ -113,6 +114,14 @@ static int64_t clock_us(void *context)
 
 /* ---- memory ---- */
 
+/* Twice the share for copies at least, since Lua holds garbage too. */
+static size_t room_bytes(void *context)
+{
+    const struct shard *shard = context;
+    const uint64_t room = command_room_bytes(&shard->eval->ctx);
+    return room == INT64_MAX ? room : room + share_bytes(SHARE_COPIES, shard->config.maxmemory_bytes);
+}
+
 void eval_count_engine(struct shard *shard)
 {
     struct eval *eval = shard->eval;
@@ -142,6 +151,7 @@ struct script_engine *eval_create_engine(struct shard *shard, bool is_for_functi
                                      .look = eval_look,
                                      .log = eval_log,
                                      .clock_us = clock_us,
+                                     .room_bytes = room_bytes,
                                      .random = &shard->node->script_random};
     const int64_t most = shard->node->memory_total / 2;
     const size_t limit_bytes = (size_t)(most && most < MEMORY_MAX ? most : MEMORY_MAX);

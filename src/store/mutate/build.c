@@ -21,6 +21,7 @@ void build_begin(struct build *build, struct partition *partition, enum item_typ
     CHECK(area_len <= BUILD_AREA_MAX);
     build->type = type;
     build->free = free;
+    build->used_max = UINT64_MAX;
     memset(build->area, 0, area_len);
     build->value = (struct value){
         .slab = &partition->slab, .bytes = build->area, .len = area_len, .resize = resize_build};

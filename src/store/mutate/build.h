@@ -23,12 +23,22 @@ struct build {
     struct value value; /* first: resize finds the build by it */
     enum item_type type;
     void (*free)(struct value *value);
+    uint64_t used_max; /* of the slab's used_bytes: build_limit() */
     uint8_t area[BUILD_AREA_MAX];
 };
 
 /* An empty collection: `area_len` zero bytes. `free` gives back what such a value owns. */
 void build_begin(struct build *build, struct partition *partition, enum item_type type, uint32_t area_len,
                  void (*free)(struct value *value));
+/* From now on it may take so many more bytes. Its builder asks before each element. */
+static inline void build_limit(struct build *build, uint64_t bytes)
+{
+    build->used_max = build->value.slab->used_bytes + bytes;
+}
+static inline bool build_has_room(const struct build *build, size_t bytes)
+{
+    return build->value.slab->used_bytes + bytes <= build->used_max;
+}
 /* Makes it the value of the entry's key (of the same partition), in place of any other; no deadline. Emits
  * one RECORD_KEY_STORE. VALUE_NO_MEMORY: the key is as it was, and the build too. The collection must not be
  * empty. */

@@ -143,6 +143,7 @@ struct rdb_visitor {
     int (*field)(void *context, struct slice field, struct slice value, int64_t deadline_ms);
     /* A stream (rdb_stream.h) or a module's value (rdb_module.h), without begin. NULL: unsupported. */
     int (*whole)(void *context, enum rdb_type type, struct rdb_reader *reader);
+    uint64_t *room_bytes; /* left for decompressed strings, or else RDB_NO_MEMORY; NULL: no bound */
 };
 
 /* A payload with footer. */

@@ -238,6 +238,7 @@ struct restoring {
     enum rdb_kind kind;
     uint64_t count_hint;
     int64_t deadline_ms;
+    uint64_t room_bytes; /* 0: no bound */
     bool begun, is_disposable;
     enum { RESTORE, RESTORE_EXACT, CHECK_ONLY } purpose;
     bool negative_zero; /* was seen */
@@ -322,6 +323,7 @@ static int restore_module(struct restoring *r, struct rdb_reader *reader)
     struct rdb_module module;
     TRY(rdb_module_read_id(reader, &module));
     if (!module.format) return RDB_UNSUPPORTED;
+    r->room_bytes = UINT64_MAX; /* its footprint has been admitted */
     begin_build(r, module.type);
     r->kind = RDB_KIND_MODULE;
     reader->is_disposable = r->is_disposable;
@@ -367,7 +369,8 @@ static int restore_as(struct restoring r, struct slice bytes, int type)
     struct entry *entry = r.entry;
     r.build = &build;
     struct rdb_visitor visitor = {
-        &r, restore_begin, restore_string, restore_element, restore_member, restore_field, restore_whole};
+        &r, restore_begin, restore_string, restore_element, restore_member, restore_field, restore_whole, 0};
+    if (r.room_bytes) visitor.room_bytes = &r.room_bytes;
     int result = read_value(bytes, type, &visitor);
     if (!r.begun) return result;
     if (r.purpose == CHECK_ONLY) {
@@ -420,9 +423,12 @@ int rdb_object_consume_exact(struct entry *entry, struct slice payload, int64_t 
     return restore_as(r, payload, AS_DUMPED);
 }
 
-int rdb_object_check(struct entry *entry, struct slice payload)
+int rdb_object_restore_within(struct entry *entry, struct slice payload, int64_t deadline_ms,
+                              bool only_checks, uint64_t room_bytes)
 {
-    return restore(entry, payload, AS_DUMPED, ITEM_NO_DEADLINE, CHECK_ONLY);
+    struct restoring r = {.entry = entry, .deadline_ms = deadline_ms, .room_bytes = room_bytes};
+    r.purpose = only_checks ? CHECK_ONLY : RESTORE;
+    return restore_as(r, payload, AS_DUMPED);
 }
 
 int rdb_object_check_value(struct partition *partition, uint8_t type, struct slice value)

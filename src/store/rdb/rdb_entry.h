@@ -57,9 +57,10 @@ int rdb_object_load(struct entry *entry, uint8_t type, struct slice value, int64
 /* Loads or only checks a value that it may destroy (rdb_file_key.is_disposable). */
 int rdb_object_consume(struct entry *entry, uint8_t type, struct slice value, int64_t deadline_ms,
                        bool only_checks);
-/* What rdb_object_restore would say; the key stays as it is. */
-int rdb_object_check(struct entry *entry, struct slice payload);
-/* ... what rdb_object_load would, in this partition. */
+/* Restores or only checks a client's payload, which may take `room_bytes` by decompression. */
+int rdb_object_restore_within(struct entry *entry, struct slice payload, int64_t deadline_ms,
+                              bool only_checks, uint64_t room_bytes);
+/* What rdb_object_load would say, in this partition. */
 int rdb_object_check_value(struct partition *partition, uint8_t type, struct slice value);
 
 /* Writes every key of the partition out and reads it back in, one by one. RDB_OK, or the first

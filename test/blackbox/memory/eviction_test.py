@@ -228,8 +228,8 @@ def after_a_large_write_only_writes_wait_for_eviction(t):
     with server.conn() as c:
         for batch in range(25):
             c('EVAL', "for i = 1, 10000 do redis.call('SET', ARGV[1] .. i, ARGV[2]) end", 0, '%d:' % batch, 'x' * 100)
-        _, (_, read), _, (_, written) = c.pipeline([('SETRANGE', 'large', limit // 2, 'x'), ('INFO', 'memory'),
-                                                    ('SET', 'small', 1), ('INFO', 'memory')])
+        large = ('EVAL', "for i = 1, 16 do redis.call('SETRANGE', 'large' .. i, ARGV[1], 'x') end", 0, limit // 32)
+        _, (_, read), _, (_, written) = c.pipeline([large, ('INFO', 'memory'), ('SET', 'small', 1), ('INFO', 'memory')])
     before, after = (int(re.search(rb'used_memory:(\d+)', text)[1]) for text in (read, written))
     true(before > 1.3 * limit and after < 1.1 * limit, 'from %d to %d bytes' % (before, after))
 

@@ -165,10 +165,11 @@ def a_large_request_that_cannot_fit_is_refused(t):
 
 
 @suite.test
-def the_core_types_are_not_refused(t):
+def the_core_types_are_refused_too(t):
     c = t.start(['--maxmemory', '24mb']).conn(timeout=300)
     c('RPUSH', 'list', *[NOISE[:MB]] * 23)
-    equal(c('RENAME', 'list', 'other'), b'OK')
+    check_refused(c, 'RENAME', 'list', 'other')
+    equal(c('RENAME', 'list', '{list}2'), b'OK')
 
 
 @suite.test

@@ -139,8 +139,8 @@ static int digest_field(void *context, struct slice field, struct slice value, i
 static uint64_t digest_payload(const char *payload, size_t len)
 {
     struct digest d = {0};
-    struct rdb_visitor visitor = {&d,           digest_begin, digest_element, digest_element, digest_member,
-                                  digest_field, NULL};
+    struct rdb_visitor visitor = {
+        &d, digest_begin, digest_element, digest_element, digest_member, digest_field, NULL, NULL};
     assert_int_equal(rdb_read_dump(payload, len, &visitor), RDB_OK);
     return d.sum;
 }

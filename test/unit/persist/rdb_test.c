@@ -107,7 +107,8 @@ static int note_field(void *context, struct slice field, struct slice value, int
 
 static struct rdb_visitor noting(struct text *t)
 {
-    return (struct rdb_visitor){t, note_begin, note_string, note_element, note_member, note_field, NULL};
+    return (struct rdb_visitor){t,           note_begin, note_string, note_element,
+                                note_member, note_field, NULL,        NULL};
 }
 
 static int read_dump(const void *payload, size_t len, struct text *out)
