@@ -17,7 +17,7 @@ ROWS = (
     'store store/mutate store/replay store/rdb store/type',
     'crdt/lattice',
     'crdt/partition crdt/partition/compaction crdt/partition/doubt crdt/partition/large '
-    'crdt/partition/shortcut crdt/partition/stream crdt/partition/types',
+    'crdt/partition/queue crdt/partition/shortcut crdt/partition/stream crdt/partition/types',
     'crdt/inspect',
     'crdt/repair',
     'crdt/journal',

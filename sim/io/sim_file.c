@@ -504,7 +504,10 @@ struct sim_scratch {
 static bool scratch_append(struct io_scratch *base, const void *bytes, size_t len)
 {
     const struct sim_scratch *file = (struct sim_scratch *)base;
-    const int64_t result = write_at(file->node, file->content, bytes, len, file->content->now.len);
+    const bool lacks_room =
+        base->leaves_bytes && sim_disk_room(file->node) < (int64_t)(base->leaves_bytes + len);
+    const int64_t result =
+        lacks_room ? -ENOSPC : write_at(file->node, file->content, bytes, len, file->content->now.len);
     if (result < 0) base->error = (int)result;
     return result >= 0;
 }
@@ -552,7 +555,7 @@ struct io_scratch *sim_scratch_open(struct io *io, const char *directory)
     struct sim_scratch *file = malloc(sizeof *file);
     CHECK(file != NULL);
     *file = (struct sim_scratch){
-        .base = {scratch_append, scratch_read, scratch_close, scratch_read_cached, scratch_begin, 0},
+        .base = {scratch_append, scratch_read, scratch_close, scratch_read_cached, scratch_begin, 0, 0},
         .node = node,
         .content = entry->content};
     file->content->references++;

@@ -9,7 +9,6 @@ static void announce(const struct open_key *k)
     if (!process) return;
     struct heap *heap = heap_use(NULL);
     CHECKERS_CALL(process->run, on_eviction, process, k->crdt->partition->id, k->key.db, k->key.name);
-    if (k->note.is_behind && k->entry->item) ledger_note_incomplete_key(process, k->key.name);
     heap_use(heap);
 }
 
@@ -26,16 +25,12 @@ OBSERVE(durable_log_eviction)
 OBSERVE(durable_log_failure)
 
 /* A merge may leave a key that lacks changes which another node has evicted. That counts as an eviction too. */
-#define OBSERVE_MERGE(function)                                                                              \
-    typeof(function) __real_##function, __wrap_##function;                                               \
-    void __wrap_##function(struct open_key *k, const struct vector *known, const struct vector *seen,        \
-                           bool is_suspect)                                                                  \
-    {                                                                                                        \
-        __real_##function(k, known, seen, is_suspect);                                                       \
-        if (k->note.is_behind) announce(k);                                                                  \
-    }
-
-OBSERVE_MERGE(evicted_settle)
+typeof(evicted_settle) __real_evicted_settle, __wrap_evicted_settle;
+void __wrap_evicted_settle(struct open_key *k, const struct vector *known, bool keeps_gap)
+{
+    __real_evicted_settle(k, known, keeps_gap);
+    if (k->note.is_behind) announce(k);
+}
 
 /* A repair also takes over what its source has evicted of changes that are new here. No key is opened for that. */
 typeof(crdt_repair_end) __real_crdt_repair_end, __wrap_crdt_repair_end;

@@ -44,9 +44,10 @@ uint64_t cluster_memory_bytes(const struct cluster *cluster)
 {
     const int64_t staged = atomic_load(&cluster->staged_bytes) + atomic_load(&cluster->parcel_bytes);
     return atomic_load(&cluster->backlog_bytes) + atomic_load(&cluster->side_bytes) + (uint64_t)staged +
-           atomic_load(&cluster->tree_bytes) + atomic_load(&cluster->link_bytes) +
-           counts_bytes(cluster->subscribers) + atomic_load(&cluster->home.ring_bytes) +
-           atomic_load(&cluster->events.queued_bytes) + atomic_load(&cluster->events.unpublished_bytes);
+           (uint64_t)atomic_load(&cluster->crdt.queue_bytes) + atomic_load(&cluster->tree_bytes) +
+           atomic_load(&cluster->link_bytes) + counts_bytes(cluster->subscribers) +
+           atomic_load(&cluster->home.ring_bytes) + atomic_load(&cluster->events.queued_bytes) +
+           atomic_load(&cluster->events.unpublished_bytes);
 }
 
 void status_publish_table(struct cluster_thread *t)
@@ -244,6 +245,12 @@ static void publish_memory(struct cluster_thread *t)
 static void status_publish_rest(struct cluster_thread *t)
 {
     struct cluster *cluster = t->shared;
+    const uint64_t losses = atomic_load(&cluster->crdt.queue_losses);
+    if (losses != cluster->logged_queue_losses)
+        cluster_complain(
+            t, "Deletions that a member has not seen could not be kept in a file, so its older writes "
+               "may outlive them. Free space in dir, and bring the member back or use CLUSTER FORGET");
+    cluster->logged_queue_losses = losses;
     publish_memory(t);
     atomic_store(&cluster->state, (uint8_t)t->status->state);
     atomic_store(&cluster->health, (uint8_t)t->status->health);

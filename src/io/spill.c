@@ -40,7 +40,7 @@ struct spill_disk {
         size_t block_count;
     } end;
     bool has_helper;
-    char window[WINDOW_BYTES]; /* what was read last. It is allocated early, so that reading cannot fail */
+    char window[]; /* what was read last. It is allocated early, so that reading cannot fail */
 };
 
 static size_t at_most(uint64_t len, uint64_t limit)
@@ -142,7 +142,8 @@ bool spill_append(struct spill *spill, const void *bytes, size_t len)
 /* Takes the file, which may be NULL. */
 static bool attach(struct spill *spill, struct io_scratch *file)
 {
-    struct spill_disk *disk = file ? malloc(sizeof *disk) : NULL;
+    if (!spill->window_bytes) spill->window_bytes = WINDOW_BYTES;
+    struct spill_disk *disk = file ? malloc(sizeof *disk + spill->window_bytes) : NULL;
     if (!disk) {
         if (file) file->close(file);
         return false;
@@ -196,6 +197,7 @@ static void begin_write(struct spill *spill, struct io *io, const char *director
     struct spill_disk *disk = spill->disk;
     for (size_t i = 0; i < spill->block_count; i++)
         slices[i] = (struct slice){spill->blocks[i].bytes.begin, buffer_len(&spill->blocks[i].bytes)};
+    disk->file->leaves_bytes = spill->leaves_bytes;
     disk->write.slices = slices;
     disk->write.count = spill->writing_count = spill->block_count;
     atomic_store(&disk->write.is_running, true);
@@ -239,7 +241,7 @@ static enum spill_result find(struct spill *spill, uint64_t offset, struct slice
     if (atomic_load(&disk->read.is_running)) return SPILL_WAITS;
     if (!disk->read.has_failed && offset - disk->read.offset >= disk->read.len) {
         disk->read.offset = offset;
-        disk->read.len = at_most(spill->file_bytes - offset, WINDOW_BYTES);
+        disk->read.len = at_most(spill->file_bytes - offset, spill->window_bytes);
         if (may_block || !disk->file->read_cached(disk->file, offset, disk->window, disk->read.len)) {
             atomic_store(&disk->read.is_running, true);
             run(disk, &disk->read.job, may_block);

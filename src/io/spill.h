@@ -23,6 +23,8 @@ struct spill {
     /* Called while spill_read() waits for the helper. NULL: the calling thread reads, and may block. */
     void (*await)(void *context);
     void *context;
+    size_t window_bytes;   /* read at a time; 0: the default. Set before the first write */
+    uint64_t leaves_bytes; /* see struct io_scratch */
     /* Private. */
     struct spill_block *blocks;
     size_t block_count;

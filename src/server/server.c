@@ -189,7 +189,9 @@ static int enter_directory(const struct config *config, char absolute[PATH_LEN_M
  * connections of the HTTP port. */
 static int64_t files_spare(const struct config *config)
 {
-    return 32 + 4 * config->shards + (config->http_port ? HTTP_SERVER_CONNS_MAX + CONSOLE_SESSIONS_MAX : 0);
+    /* On a member, each partition may have two files for an absent peer. */
+    return 32 + 4 * config->shards + (config->cluster_node_id ? 2 * PARTITION_COUNT : 0) +
+           (config->http_port ? HTTP_SERVER_CONNS_MAX + CONSOLE_SESSIONS_MAX : 0);
 }
 
 static int64_t files_for_sentinel(const struct config *config)

@@ -87,6 +87,12 @@ static void look_at_due(struct partition *partition)
     if (peers && entry_of_item(&entry, partition, handle)) peers->frees_due(peers->context, &entry);
 }
 
+static void move(struct partition *partition, slab_handle handle, enum hidden_list list)
+{
+    wheel_remove(&partition->wheel, &partition->slab, handle);
+    wheel_hide(&partition->wheel, &partition->slab, handle, list);
+}
+
 /* False: no pass is due. */
 static bool begin_pass(struct partition *partition)
 {
@@ -95,6 +101,8 @@ static bool begin_pass(struct partition *partition)
     if (timers->kept_ms <= now_ms) {
         timers->kept_ms = INT64_MAX;
         timers->kept_looked_ms = now_ms;
+        for (const slab_handle *needed = &partition->wheel.hidden[HIDDEN_NEEDED]; *needed;)
+            move(partition, *needed, HIDDEN_KEPT);
         wheel_make_due(&partition->wheel, &partition->slab, HIDDEN_KEPT);
         return true;
     }
@@ -159,11 +167,17 @@ RACES bool partition_seems_to_keep_hidden(const struct partition *partition)
 
 bool partition_evict_hidden(struct partition *partition)
 {
+    const struct store_peers *peers = partition_peers(partition);
     const slab_handle *lists = partition->wheel.hidden;
-    slab_handle handle = lists[HIDDEN_KEPT];
     struct entry entry;
-    if (!handle) handle = lists[HIDDEN_DUE] ? lists[HIDDEN_DUE] : lists[HIDDEN_RECENT];
-    if (!handle || !entry_of_item(&entry, partition, handle)) return false;
+    for (;;) {
+        slab_handle handle = lists[HIDDEN_KEPT];
+        if (!handle) handle = lists[HIDDEN_DUE] ? lists[HIDDEN_DUE] : lists[HIDDEN_RECENT];
+        if (!handle || !entry_of_item(&entry, partition, handle)) return false;
+        if (!peers || !peers->needs_expired || !peers->needs_expired(peers->context, &entry)) break;
+        move(partition, handle, HIDDEN_NEEDED);
+        partition_wake_hidden(partition);
+    }
     partition->env->stats.evicted_keys++;
     mutate_key_delete(&entry, RECORD_EVICTED);
     wheel_release_if_empty(&partition->wheel, &partition->slab);

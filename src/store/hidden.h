@@ -8,6 +8,7 @@
  *
  * A key that was not freed goes back to HIDDEN_RECENT, and after HIDDEN_RECENT_MS to HIDDEN_KEPT. So keys
  * that wait for an absent peer cost almost no time. Filing the item in the wheel again ends the hiding.
+ * A key that eviction has to skip waits in HIDDEN_NEEDED until the next pass over the kept keys.
  *
  * Threading: the partition's holder. Tests: test/unit/crdt/crdt_expiry_test.c. */
 #ifndef WEFT_STORE_HIDDEN_H

@@ -75,6 +75,8 @@ struct store_peers {
                     uint8_t db); /* before a database is emptied */
     /* An edit in the type's own form is about to happen. True: the merge has carried it out. */
     bool (*edits)(void *context, struct entry *entry, const void *edit);
+    /* True: this hidden key (hidden.h) must not be freed early. */
+    bool (*needs_expired)(void *context, struct entry *hidden);
     /* The next record is of a write that would not have replaced the key. */
     void (*creates)(void *context, const struct entry *entry);
 };

@@ -27,7 +27,7 @@
 #define WHEEL_LEVELS 6
 #define WHEEL_SLOTS  (WHEEL_LEVELS * 64)
 
-enum hidden_list { HIDDEN_RECENT, HIDDEN_KEPT, HIDDEN_DUE, HIDDEN_LISTS }; /* store/hidden.h */
+enum hidden_list { HIDDEN_RECENT, HIDDEN_KEPT, HIDDEN_DUE, HIDDEN_NEEDED, HIDDEN_LISTS }; /* store/hidden.h */
 
 struct wheel {
     slab_handle slots; /* WHEEL_SLOTS list heads in the slab; 0 until the first item is filed */

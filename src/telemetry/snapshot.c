@@ -125,10 +125,13 @@ static void take_peers(struct snapshot *s, const struct cluster *cluster)
     }
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         peers->unranked += shared_has(&cluster->ranks.wanted, p) || shared_has(&cluster->ranks.awaited, p);
-        peers->unsettled_keys += crdt_side_records(cluster->partitions[p].crdt);
+        peers->unsettled_keys +=
+            crdt_side_records(cluster->partitions[p].crdt) + crdt_queued_records(cluster->partitions[p].crdt);
         for (enum crdt_conflict kind = 0; kind < CRDT_CONFLICT_KINDS; kind++)
             peers->conflicts[kind] += crdt_conflicts(cluster->partitions[p].crdt, kind);
     }
+    peers->unsettled_bytes =
+        atomic_load(&cluster->side_bytes) + (uint64_t)atomic_load(&cluster->crdt.queue_bytes);
     for (int kind = 0; kind < CRDT_CONFLICT_KINDS; kind++) peers->all_conflicts += peers->conflicts[kind];
     int64_t horizon_ms = atomic_load(&cluster->horizon_ms);
     if (!horizon_ms) horizon_ms = s->node->started_us / 1000; /* it has never moved */

@@ -48,7 +48,7 @@ struct snapshot {
         uint64_t unranked; /* partitions */
         const char *health;
         uint64_t lag_ms, skew_ms; /* the worst */
-        uint64_t unsettled_keys, conflicts[CRDT_CONFLICT_KINDS], all_conflicts;
+        uint64_t unsettled_keys, unsettled_bytes, conflicts[CRDT_CONFLICT_KINDS], all_conflicts;
         int64_t horizon_age_ms;
         uint64_t unreplicated_ms;
     } peers;

@@ -61,7 +61,7 @@ def all_records(path):
 
 
 def has_marks(payload):
-    """Whether a STATE names keys with removals (src/crdt/partition/removals.h)."""
+    """Whether a STATE has marks of removals, or the queue in their place (src/crdt/partition/repair.c)."""
     state = io.BytesIO(payload)
     state.read(1)
     read_varint(state)

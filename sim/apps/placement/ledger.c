@@ -175,26 +175,6 @@ void ledger_note_repair(struct process *m, unsigned partition)
     }
 }
 
-/* The node's next write to the key adds all that it holds anew, which undoes the removals that it has not seen. */
-void ledger_note_incomplete_key(struct process *m, struct slice key)
-{
-    struct view view;
-    size_t count;
-    if (!open_view(&view, m, key) || !is_evictable(m->run, view.key)) return;
-    const struct ledger_entry *entries = entries_of(m->run, view.tag, &count);
-    const struct seen *seen = &placed(m)->copies[view.tag].live;
-    bool *is_removed = calloc(id_count(m->run), sizeof *is_removed);
-    CHECK(is_removed);
-    for (const struct ledger_entry *entry = entries + count; entry-- > entries;) {
-        struct ledger_write *write = ledger_write(m->run, entry->write);
-        if (entry->key != view.key) continue;
-        if (entry->effect == REMOVES && write->time <= seen->times[write->start])
-            is_removed[entry->added] = true;
-        if (entry->effect == ADDS && !is_removed[entry->added]) write->may_be_rewritten = true;
-    }
-    free(is_removed);
-}
-
 /* ---- what a key has to hold ---- */
 
 static bool is_in_view(const struct view *view, const struct ledger_entry *entry)
@@ -224,9 +204,6 @@ static void apply_entry(struct view *view, const struct ledger_entry *entry)
         *presence = write->evictors && view->was_evicted_apart ? EITHER : PRESENT;
     } else if (*presence == ABSENT || (entry->effect == STARTS_AFRESH && view->was_evicted_apart)) {
         return;
-    } else if (view->was_evicted_apart && !write->is_reset &&
-               ledger_write(view->process->run, entry->added)->may_be_rewritten) {
-        *presence = EITHER;
     } else {
         const enum presence evicted =
             *presence == EITHER || *presence == EITHER_EVICTED ? EITHER_EVICTED : EVICTED;

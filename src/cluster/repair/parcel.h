@@ -21,7 +21,7 @@ struct parcel_route {
     _Atomic bool is_closed;
     _Atomic int64_t unsent_bytes; /* of parcels */
     _Atomic uint32_t echoes;      /* that have returned */
-    unsigned node;
+    unsigned node, protocol;
     /* The cluster thread's own. */
     struct parcel_route *next;
     uint64_t origin;

@@ -150,6 +150,7 @@ static struct parcel_route *begin_route(struct cluster_link *link)
     struct parcel_route *route = parcel_route_create(link->log->origin, link->log->node);
     if (!route) return NULL;
     route->link = link->id;
+    route->protocol = link->protocol;
     route->token = link_token(link);
     route->is_flowing = true;
     route->next = link->thread->routes->first;

@@ -148,6 +148,7 @@ void peers_configure(const struct node *node, const struct config *config)
     struct cluster *cluster = node->cluster;
     char path[LOG_PATH_MAX];
     atomic_store(&cluster->backlog_limit, config_cluster_backlog_bytes(config));
+    atomic_store(&cluster->crdt.queue_limit, 1 + config_cluster_backlog_bytes(config) / 4);
     atomic_store(&cluster->replica_max_lag_s, config->min_replicas_max_lag_s);
     atomic_store(&cluster->counts_other_sites, config->cluster_count_replicas == CONFIG_COUNTED_OTHER_SITES);
     atomic_store(&cluster->stop_timeout_s, config->shutdown_timeout_s);
@@ -208,12 +209,19 @@ const char *peers_check_stored_role(struct io *io, const struct config *config)
            "set. Restore the cluster's lines, or set topology single or cluster-node-id 0 to serve it alone";
 }
 
+static struct io *find_directory(struct partition *partition, char *directory)
+{
+    const struct shard *shard = shard_of_env(partition->env);
+    return persist_scratch_directory(shard, directory) ? shard_io(shard) : nullptr;
+}
+
 /* They stay passive until the data has been loaded. */
 static bool create_crdts(struct node *node)
 {
     struct cluster *cluster = node->cluster;
     cluster->crdt.emit = peers_emit;
     cluster->crdt.notify = peers_notify;
+    cluster->crdt.find_directory = find_directory;
     node->crdt = &cluster->crdt;
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         struct crdt *crdt = crdt_create(&cluster->crdt, node->partitions[p], node->memory);

@@ -133,6 +133,7 @@ struct bitmap256 publish_unsettled(const struct cluster_thread *t)
     const int64_t soon_ms = atomic_load(&t->shared->floor_ms) + EXPIRES_SOON_MS;
     for (unsigned p = 0; p < PARTITION_COUNT; p++)
         if (crdt_side_records(t->shared->partitions[p].crdt) ||
+            crdt_queued_records(t->shared->partitions[p].crdt) ||
             __atomic_load_n(&t->host.expiry_ms[p], __ATOMIC_RELAXED) < soon_ms)
             bitmap_add(&unsettled, p);
     return unsettled;

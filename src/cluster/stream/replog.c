@@ -273,7 +273,8 @@ static struct replog *find_oldest(const struct cluster_thread *t, bool must_be_s
 static void keep_bound(struct cluster_thread *t)
 {
     const uint64_t side = atomic_load(&t->shared->side_bytes) + counts_copied_bytes(t->shared->subscribers);
-    const uint64_t resident = allowance_metadata_resident(side);
+    const uint64_t resident =
+        allowance_metadata_resident(side) + (uint64_t)atomic_load(&t->shared->crdt.queue_bytes);
     const uint64_t allowed = cluster_allowance(t, ALLOWANCE_HISTORY);
     const uint64_t least = cluster_allowance(t, ALLOWANCE_FRAMES);
     const uint64_t room = resident < allowed ? allowed - resident : 0;

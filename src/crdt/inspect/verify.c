@@ -1,4 +1,5 @@
 /* Checks the invariants of internal.h, for tests and the simulator. */
+#include "crdt/partition/queue/queue.h"
 #include "crdt/partition/stream/group.h"
 
 #include <stdio.h>
@@ -47,8 +48,11 @@ static bool verify_cell(void *context, enum item_type type, struct slice name, s
     const struct vector *seen = &v->crdt->seen;
     uint64_t newest = show_newest_dot(cell);
     struct shown shown;
-    for (uint32_t i = 0; i < cell->count; i++)
-        require(v, vector_covers(seen, cell->entries[i].dot), "an entry is not covered by the vector");
+    for (const struct cell_entry *entry = cell->entries; entry < cell->entries + cell->count; entry++) {
+        const bool is_text = type == ITEM_STRING && (entry->kind == CELL_VALUE || entry->kind == CELL_EDIT);
+        require(v, vector_covers(seen, entry->dot), "an entry is not covered by the vector");
+        require(v, !is_text || !queue_deletion_beats(&v->k, entry->dot), "a write has outlived a deletion");
+    }
     require(v, vector_covers(seen, cell->expiry.dot), "a field's expiry time is not covered by the vector");
     const bool is_expired_field = type == ITEM_HASH && expire_has_passed(v->crdt, cell->expiry) &&
                                   !(key_shows(&v->k, type) && shown_find(&v->k, type, name, &shown));

@@ -96,8 +96,7 @@ static bool put_cell(void *context, enum item_type type, struct slice name, stru
 {
     static const char *const verbs[] = {[CELL_VALUE] = "  written", [CELL_ELEMENT] = "  inserted",
                                         [CELL_EDIT] = "  edited",   [CELL_SUM] = "  incremented",
-                                        [CELL_TAKEN] = "  reset",   [CELL_TOMBSTONE] = "  deleted",
-                                        [CELL_GROUP] = "  changed"};
+                                        [CELL_TAKEN] = "  reset",   [CELL_GROUP] = "  changed"};
     struct explanation *e = context;
     bool has_any = is_unsettled(e, cell->expiry.dot);
     for (uint32_t i = 0; i < cell->count; i++) has_any |= is_unsettled(e, cell->entries[i].dot);
@@ -121,16 +120,20 @@ void crdt_why(struct crdt *crdt, uint8_t db, struct slice key, struct buffer *ou
     put_change(&e, "newest write", e.newest);
     if (k.expiry.at_ms != EXPIRY_NONE) put_change(&e, "TTL set", k.expiry.dot);
     if (k.was_hidden) put(&e, "expired: kept until no node can have extended its TTL\n");
-    if (k.note.is_missing) put(&e, "evicted here: absent until a change replaces all of it\n");
-    if (!k.note.is_missing && key_is_absent(&k) && evicted_any(&crdt->missing, db))
+    if (k.queued.is_missing && key_is_absent(&k))
+        put(&e, "evicted here: absent until a change replaces all of it\n");
+    if (!k.queued.is_missing && key_is_absent(&k) && evicted_any(&crdt->missing, db))
         put(&e, "absent from a partition that may lack evicted keys\n");
     if (key_is_freed(&k))
         put(&e, "expired and freed here: it returns if a node has extended its TTL\n");
     else if (k.note.is_behind)
         put(&e, "may lack changes that were dropped after an eviction\n");
+    put_change(&e, "  deleted", k.queued.deleted);
     cells_each(&k, CELLS_ALL, put_cell, &e);
     if (e.cells > CELLS_MAX) put(&e, "and %u more elements\n", e.cells - CELLS_MAX);
-    const bool is_settled = !e.cells && !is_unsettled(&e, k.expiry.dot) && !k.note.is_emptied;
+    const bool is_settled =
+        !e.cells && !is_unsettled(&e, k.expiry.dot) &&
+        (!k.queued.has_dots || vector_dominates(&crdt->stability.everywhere, &crdt->key_missing));
     put(&e, "%s", is_settled ? "settled" : "not yet confirmed by all nodes");
     out->failed |= k.failed;
     crdt_leave(crdt, before);

@@ -21,7 +21,6 @@ static size_t write_payload(struct journal_snapshot *snapshot, enum dotted_op op
 static size_t write_key(void *context, struct repair_key key)
 {
     struct journal_snapshot *snapshot = context;
-    if (MUTANT(snapshot_skips_tombstones) && snapshot->cursor.is_in_side) return 0;
     return write_payload(snapshot, durable_export_key(snapshot->crdt, key.db, key.name, &snapshot->payload));
 }
 
@@ -29,7 +28,7 @@ static size_t write_part(void *context, struct repair_key key, enum part_place p
 {
     struct journal_snapshot *snapshot = context;
     if (place != PART_LAST) dirty_add(&snapshot->in_parts, key, NULL);
-    crdt_export_part(snapshot->crdt, key.db, key.name, place, false, cells, &snapshot->payload);
+    crdt_export_part(snapshot->crdt, key.db, key.name, place, cells, &snapshot->payload);
     return write_payload(snapshot, DOTTED_PART);
 }
 
@@ -92,13 +91,30 @@ static bool scan_some(struct journal_snapshot *snapshot, uint64_t bytes)
     return snapshot->is_scanned;
 }
 
+/* With about `bytes` of the queue, and all that was queued since the last step. True: no record is left. */
+static bool write_state(struct journal_snapshot *snapshot, uint64_t bytes)
+{
+    struct queue_cursor *cursor = &snapshot->queued;
+    struct buffer records = {0};
+    bool has_more = !MUTANT(snapshot_skips_tombstones);
+    bytes += queue_take_growth(snapshot->crdt, cursor);
+    while (has_more && buffer_len(&records) <= bytes && !records.failed) {
+        has_more = queue_next(snapshot->crdt, cursor, &(struct vector){0});
+        if (buffer_len(&cursor->record)) write_string(&records, buffer_contents(&cursor->record));
+    }
+    snapshot->failed |= records.failed || cursor->record.failed;
+    durable_export_state(snapshot->crdt, buffer_contents(&records), &snapshot->payload);
+    write_payload(snapshot, DOTTED_STATE);
+    buffer_free(&records);
+    return !has_more;
+}
+
 bool journal_snapshot_step(struct journal_snapshot *snapshot, uint64_t bytes)
 {
     struct dirty_set *changed = &snapshot->changed;
     if (!snapshot->journal.sequence && durable_export_first_state(snapshot->crdt, &snapshot->payload))
         write_payload(snapshot, DOTTED_STATE);
-    durable_export_state(snapshot->crdt, &snapshot->payload);
-    write_payload(snapshot, DOTTED_STATE);
+    if (!write_state(snapshot, bytes)) return !snapshot->failed;
     for (unsigned db = 0; !bitmap_is_empty(&changed->lost_dbs) && db < PARTITION_DATABASES_MAX; db++)
         if (bitmap_has(&changed->lost_dbs, db)) scan_again(snapshot, (uint8_t)db);
     changed->lost_dbs = (struct bitmap256){0};
@@ -106,8 +122,6 @@ bool journal_snapshot_step(struct journal_snapshot *snapshot, uint64_t bytes)
         (snapshot->is_scanned || scan_some(snapshot, bytes)) &&
         key_walks_drain(&snapshot->walks, changed, (unsigned)(1 + bytes / REPAIR_WORK_BYTES));
     while (is_complete && !dirty_drain(&snapshot->in_parts, UINT32_MAX, complete_key, snapshot)) continue;
-    if (is_complete && durable_export_last_state(snapshot->crdt, &snapshot->payload))
-        write_payload(snapshot, DOTTED_STATE);
     snapshot->failed |= snapshot->walks.failed || !bitmap_is_empty(&snapshot->in_parts.lost_dbs);
     return !is_complete && !snapshot->failed;
 }
@@ -120,4 +134,5 @@ void journal_snapshot_end(struct journal_snapshot *snapshot, bool has_crdt)
     dirty_free(&snapshot->in_parts);
     dirty_free(&snapshot->changed);
     buffer_free(&snapshot->payload);
+    buffer_free(&snapshot->queued.record);
 }

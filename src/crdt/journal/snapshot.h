@@ -2,7 +2,7 @@
  *
  * It scans each database, and exports again the keys that have changed meanwhile. A later record of a key
  * replaces an earlier one, so the records add up to the state at the end of the last slice. Each slice begins
- * with a STATE, whose vector covers the keys of that slice.
+ * with a STATE, whose vector covers the keys of that slice, and which has the queue's next records.
  *
  * A large key is written in parts, and only its changed cells again. The last slice marks each as complete. A
  * database that was flushed, or whose changed keys no longer fit their
@@ -13,6 +13,7 @@
 #define WEFT_CRDT_JOURNAL_SNAPSHOT_H
 
 #include "crdt/journal/journal.h"
+#include "crdt/partition/queue/cursor.h"
 #include "crdt/repair/walks.h"
 
 /* Must not be moved. */
@@ -21,6 +22,7 @@ struct journal_snapshot {
     struct journal journal;
     struct journal_output output;
     struct crdt_cursor cursor;
+    struct queue_cursor queued;
     struct dirty_set changed;
     struct dirty_set in_parts; /* the keys that have any */
     struct key_walks walks;

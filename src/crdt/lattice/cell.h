@@ -21,7 +21,7 @@ enum cell_kind {
     CELL_EDIT,      /* applied in dot order on top of the newest CELL_VALUE (edit.h) */
     CELL_SUM,       /* the total of one run of increments by one node, on top of the value */
     CELL_TAKEN,     /* a reset has taken this much of that run */
-    CELL_TOMBSTONE, /* a DEL: hides the older string writes that it had not seen */
+    CELL_TOMBSTONE, /* a DEL, in a message: it beats older string writes (partition/queue/queue.h) */
     CELL_GROUP,     /* of a consumer group (group.h); it has no bearing on the key's type */
 };
 

@@ -46,7 +46,6 @@ static bool is_only_unions(const struct cell *cell, uint32_t end)
 {
     for (uint32_t i = end; i-- > 0;) {
         const struct cell_entry *entry = &cell->entries[i];
-        if (entry->kind == CELL_TOMBSTONE) return true;
         if (entry->kind == CELL_VALUE) return is_sound_hll(entry->value);
         if (entry->kind == CELL_EDIT && !edit_is_union(entry->value)) return false;
     }
@@ -58,7 +57,7 @@ static uint32_t find_stable_edit(const struct cell *cell, const struct stability
 {
     for (uint32_t at = cell->count; at > 0; at--) {
         const struct cell_entry *entry = &cell->entries[at - 1];
-        if (entry->kind == CELL_VALUE || entry->kind == CELL_TOMBSTONE) return 0;
+        if (entry->kind == CELL_VALUE) return 0;
         if (MUTANT(folds_unstable_edit) && entry->kind == CELL_EDIT) return at;
         if (entry->kind == CELL_EDIT && vector_covers(&stability->stable, entry->dot)) return at;
     }
@@ -108,7 +107,7 @@ static bool fold_by_origin(struct cell *cell, uint32_t end, const struct stabili
         const struct cell_entry *entry = &cell->entries[at - 1];
         const uint64_t dot = entry->dot;
         uint32_t earlier = 0;
-        if (entry->kind == CELL_VALUE || entry->kind == CELL_TOMBSTONE) break;
+        if (entry->kind == CELL_VALUE) break;
         if (entry->kind != CELL_EDIT || !vector_covers(&stability->stable, dot)) continue;
         for (uint32_t i = 0; i < at; i++) earlier += is_earlier_edit(cell, &cell->entries[i], &dot);
         if (!earlier) continue;
@@ -124,14 +123,12 @@ static bool fold_by_origin(struct cell *cell, uint32_t end, const struct stabili
 struct winner {
     const struct vector *ripe;
     uint64_t dot;
-    bool spares_tombstones;
 };
 
 static bool has_lost(const struct cell *cell, const struct cell_entry *entry, const void *context)
 {
     const struct winner *winner = context;
-    if (entry->kind == CELL_TOMBSTONE && winner->spares_tombstones) return false;
-    bool is_text = entry->kind == CELL_VALUE || entry->kind == CELL_EDIT || entry->kind == CELL_TOMBSTONE;
+    bool is_text = entry->kind == CELL_VALUE || entry->kind == CELL_EDIT;
     return is_text && dot_is_before(cell->origins, entry->dot, winner->dot) &&
            vector_covers(winner->ripe, entry->dot);
 }
@@ -143,23 +140,14 @@ static bool are_all_covered(const struct cell *cell, uint32_t end, const struct 
     return true;
 }
 
-/* A node that lacks an older write may still flush the winner. A tombstone between the two hides that write
- * then. */
 static bool drop_losers(struct cell *cell, const struct vector *ripe)
 {
     for (uint32_t i = cell->count; i-- > 0;) {
         const struct cell_entry *entry = &cell->entries[i];
-        if ((entry->kind != CELL_VALUE && entry->kind != CELL_TOMBSTONE) || !vector_covers(ripe, entry->dot))
-            continue;
-        const bool spares_tombstones = entry->kind == CELL_VALUE && !are_all_covered(cell, i, ripe);
-        return drop(cell, has_lost, &(struct winner){ripe, entry->dot, spares_tombstones});
+        if (entry->kind == CELL_VALUE && vector_covers(ripe, entry->dot))
+            return drop(cell, has_lost, &(struct winner){ripe, entry->dot});
     }
     return false;
-}
-
-static bool is_tombstone(const struct cell *cell, const struct cell_entry *entry, const void *context)
-{
-    return entry->kind == CELL_TOMBSTONE;
 }
 
 /* ---- counters ---- */
@@ -224,10 +212,8 @@ bool forget_superseded(struct cell *cell, const struct stability *stability, boo
     /* A union hides nothing, so it replaces the entries before it only all at once. */
     if (union_at < cell->count && are_all_covered(cell, union_at, &stability->stable))
         has_changed |=
-            drop(cell, has_lost, &(struct winner){&stability->stable, cell->entries[union_at].dot, true});
+            drop(cell, has_lost, &(struct winner){&stability->stable, cell->entries[union_at].dot});
     has_changed |= drop_losers(cell, is_string ? &stability->stable : &stability->everywhere);
-    if (are_all_covered(cell, cell->count, &stability->stable)) has_changed |= drop(cell, is_tombstone, NULL);
-    if (MUTANT(tombstone_dropped_early)) has_changed |= drop(cell, is_tombstone, NULL);
     return drop_counted(cell, stability) || has_changed;
 }
 
@@ -248,8 +234,7 @@ bool forget_is_done(const struct cell *cell)
     unsigned texts = 0;
     for (uint32_t i = 0; i < cell->count; i++) {
         const struct cell_entry *entry = &cell->entries[i];
-        if (entry->kind == CELL_TOMBSTONE || (entry->kind == CELL_EDIT && !edit_is_union(entry->value)))
-            return false;
+        if (entry->kind == CELL_EDIT && !edit_is_union(entry->value)) return false;
         if (entry->kind == CELL_TAKEN && !has_sum_of(cell, entry->run)) return false;
         if ((entry->kind == CELL_TAKEN || entry->kind == CELL_SUM) && is_outdone(cell, entry)) return false;
         texts += entry->kind == CELL_VALUE || entry->kind == CELL_EDIT;

@@ -75,11 +75,25 @@ void vector_write_string(const struct vector *vector, struct buffer *out)
     write_string_close(out, mark);
 }
 
+void vector_add_all(struct vector *vector, struct slice encoded)
+{
+    for (struct reader reader = reader_of(encoded); reader_has_more(&reader);)
+        vector_add(vector, read_dot(&reader));
+}
+
 void vector_read(struct vector *vector, struct slice encoded)
 {
     vector_clear(vector);
-    for (struct reader reader = reader_of(encoded); reader_has_more(&reader);)
-        vector_add(vector, read_dot(&reader));
+    vector_add_all(vector, encoded);
+}
+
+bool vector_covers_all(const struct vector *vector, struct slice encoded)
+{
+    for (struct reader reader = reader_of(encoded); reader_has_more(&reader);) {
+        const uint64_t dot = read_dot(&reader);
+        if (dot_alias(dot) && !vector_covers(vector, dot)) return false; /* alias 0: a context's fold */
+    }
+    return true;
 }
 
 uint64_t vector_digest(const struct origins *origins, struct slice encoded)

@@ -43,6 +43,8 @@ uint64_t vector_newest_time(const struct vector *vector);
 void vector_write(const struct vector *vector, struct buffer *out);
 void vector_write_string(const struct vector *vector, struct buffer *out); /* with its length in front */
 void vector_read(struct vector *vector, struct slice encoded);
+void vector_add_all(struct vector *vector, struct slice encoded);
+bool vector_covers_all(const struct vector *vector, struct slice encoded);
 /* The same on all nodes, whatever their aliases are. */
 uint64_t vector_digest(const struct origins *origins, struct slice encoded);
 

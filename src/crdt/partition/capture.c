@@ -4,15 +4,14 @@
  * metadata say what the change is; the join that other nodes use then writes the new metadata. What a mutator
  * would destroy too early is stashed by a hook first.
  *
- * A value that is stored whole, and a key that is behind, are written anew when the operation ends
- * (rewrite.c). */
+ * A value that is stored whole is written anew when the operation ends (rewrite.c). */
 #include "crdt/partition/shortcut/shortcut.h"
 
 #include "base/hash.h"
 #include "base/mutant.h"
 #include "crdt/partition/doubt/freed.h"
 #include "crdt/partition/large/removed.h"
-#include "crdt/partition/removals.h"
+#include "crdt/partition/queue/queue.h"
 #include "crdt/partition/types/nested.h"
 #include "types/list.h"
 
@@ -194,11 +193,16 @@ static bool edits(void *context, struct entry *entry, const void *edit)
     struct open_key k;
     if (!crdt || !entry->item || !item_has_meta(entry->item) || key_is_fresh(entry->item)) return false;
     key_open_entry(&k, crdt, entry);
-    if (k.note.is_behind || k.note.is_stale) return false;
+    if (k.note.is_stale) return false;
     const bool is_done = nested_type_of(&k)->edit(&k, edit);
     key_close(&k);
     if (is_done) begin_stash(crdt, entry, STASH_EDITED, SLICE(""));
     return is_done;
+}
+
+static bool needs_expired(void *context, struct entry *hidden)
+{
+    return freed_needs_value(((struct crdt_node *)context)->partitions[hidden->partition->id], hidden);
 }
 
 static void creates(void *context, const struct entry *entry)
@@ -213,6 +217,7 @@ void capture_set_hooks(struct crdt_node *node)
                                        .adds = adds,
                                        .edits = edits,
                                        .creates = creates,
+                                       .needs_expired = needs_expired,
                                        .invalidates = invalidates,
                                        .holds_back = holds_back,
                                        .removes = removes,
@@ -230,7 +235,7 @@ struct leaving {
     struct buffer cells;
 };
 
-/* A change to the whole key also repeats its tombstones and a few resets, for a node that has evicted it. */
+/* A change to the whole key also repeats a few resets, for a node that has evicted it. */
 static bool write_left(void *context, enum item_type type, struct slice name, struct cell *cell)
 {
     struct leaving *leaving = context;
@@ -239,8 +244,7 @@ static bool write_left(void *context, enum item_type type, struct slice name, st
     if (!is_whole && type == leaving->change->type) return false;
     cell_init(&left, cell->origins);
     for (uint32_t i = 0; is_whole && i < cell->count; i++)
-        if (cell->entries[i].kind == CELL_TAKEN || cell->entries[i].kind == CELL_TOMBSTONE)
-            cell_add(&left, &cell->entries[i]);
+        if (cell->entries[i].kind == CELL_TAKEN) cell_add(&left, &cell->entries[i]);
     cell_take_sums(cell, leaving->change->dot, &left);
     if (left.count) named_cell_write(type, name, &left, &leaving->cells);
     cell_free(&left);
@@ -275,8 +279,7 @@ void capture_change(struct open_key *k, struct change *change, struct cell *mine
     change_prepare(crdt, change);
     change_join(k, &crdt->seen, change, &crdt->seen, mine);
     change_emit(crdt, change->dot);
-    k->note.is_emptied = !key_has_entries(k);
-    if (k->note.is_emptied) k->note.generation = crdt->generation;
+    queue_note_emptied(k, change->dot);
     buffer_free(&leaving.cells);
 }
 
@@ -347,6 +350,14 @@ static void capture_delete(struct open_key *k, enum record_delete_reason reason)
         capture_eviction(k);
         return;
     }
+    if (reason == RECORD_OVERWRITTEN && key_is_absent(k) && !atomic_load(&k->crdt->node->all_members_evict)) {
+        /* A miss (notices_invalidate). It removes nothing from a store, but no copy is whole without it. */
+        struct change miss = {.dot = crdt_next_dot(k->crdt), .scope = CHANGE_ADDS, .type = ITEM_STRING};
+        capture_change(k, &miss, nullptr);
+        evicted_note_vector(k, &k->crdt->seen);
+        k->queued.is_emptied = false;
+        return;
+    }
     if (reason != RECORD_EMPTIED && k->entry->item) {
         stash_cells(k);
         capture_spill(k);
@@ -355,8 +366,7 @@ static void capture_delete(struct open_key *k, enum record_delete_reason reason)
     if (reason != RECORD_EMPTIED) {
         capture_removal(k, reason == RECORD_DELETED);
     } else if (!k->note.is_stale) {
-        k->note.is_emptied = !key_has_entries(k);
-        k->note.generation = k->crdt->generation;
+        queue_note_emptied(k, dot_make(vector_time(&k->crdt->seen, k->crdt->self), k->crdt->self));
     }
 }
 
@@ -368,7 +378,6 @@ static void capture_store(struct open_key *k)
     k->note.is_stale = true;
     capture_removal(k, false);
     k->entry = entry;
-    k->note.is_emptied = false;
     capture_defer(k);
 }
 
@@ -399,7 +408,7 @@ static void capture(struct open_key *k, const struct record *record)
         capture_delete(k, (enum record_delete_reason)record_arg_int(record, 0));
     } else if (op == RECORD_KEY_STORE) {
         capture_store(k);
-    } else if (op != RECORD_STRING_SET && !k->is_new && (k->note.is_behind || k->note.is_stale)) {
+    } else if (op != RECORD_STRING_SET && !k->is_new && k->note.is_stale) {
         capture_defer(k);
     } else if (op == RECORD_KEY_EXPIRE) {
         capture_expiry(k, record_arg_int(record, 0));
@@ -438,18 +447,9 @@ static void capture_in_open_key(struct crdt *crdt, struct entry *entry, const st
     key_close(&k);
 }
 
-/* May it leave no entry with its dot? */
-static bool is_removal(const struct record *record)
-{
-    if (record->op == RECORD_STRING_SET) return false;
-    if (record->op == RECORD_KEY_DELETE) return record_arg_int(record, 0) != RECORD_EVICTED;
-    return record_row_of(record->op)->removes;
-}
-
 void crdt_capture(struct crdt *crdt, struct record *record)
 {
     struct entry *entry = (struct entry *)crdt->partition->env->changed;
-    if (is_removal(record)) removals_mark(crdt, &entry->key);
     if (crdt->is_applying || record->flags & RECORD_PART || record->op == RECORD_FLUSH) return;
     if (UNLIKELY(crdt->stash.kind == STASH_EDITED)) {
         crdt->stash.kind = STASH_NONE;

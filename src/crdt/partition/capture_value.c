@@ -3,6 +3,7 @@
 
 #include "base/mutant.h"
 #include "crdt/lattice/edit.h"
+#include "crdt/partition/queue/queue.h"
 #include "store/mutate/mutate.h"
 
 /* The change in the making. */
@@ -91,6 +92,7 @@ static void append_edit(struct writing *w)
     w->change.expiry = k->expiry;
     change_prepare(k->crdt, &w->change);
     edits_add_newest(k, &w->left.entries[0]);
+    if (k->note.is_behind) queue_note(k, w->change.dot);
     change_emit(k->crdt, w->change.dot);
 }
 
@@ -121,9 +123,12 @@ static void edit_string(struct writing *w, const struct record *record)
 /* ---- counters ---- */
 
 /* A run of an earlier start goes on only when no member can have more of it. */
-bool capture_may_continue(const struct crdt *crdt, uint64_t run, uint64_t dot)
+bool capture_may_continue(const struct open_key *k, uint64_t run, uint64_t dot)
 {
+    const struct crdt *crdt = k->crdt;
     unsigned self = dot_node(crdt->origins, crdt->node->self);
+    /* A gap may hide a later total of the run, if that was evicted. */
+    if (k->note.is_behind && vector_covers(&crdt->missing.all, dot)) return MUTANT(run_goes_on_in_gap);
     if (dot_alias(dot) == crdt->self) return true;
     if (dot_node(crdt->origins, run) != self || atomic_load(&crdt->node->has_new_member_table)) return false;
     return !(crdt->members & ~(UINT64_C(1) << self) & ~atomic_load(&crdt->node->caught_up_with));
@@ -133,7 +138,7 @@ static const struct cell_entry *find_own_sum(const struct writing *w)
 {
     for (uint32_t i = w->mine.count; i-- > 0;)
         if (w->mine.entries[i].kind == CELL_SUM &&
-            capture_may_continue(w->k->crdt, w->mine.entries[i].run, w->mine.entries[i].dot) &&
+            capture_may_continue(w->k, w->mine.entries[i].run, w->mine.entries[i].dot) &&
             !show_is_outdone(&w->mine, i))
             return &w->mine.entries[i];
     return NULL;

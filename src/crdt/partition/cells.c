@@ -4,6 +4,7 @@
 
 #include "base/mutant.h"
 #include "crdt/partition/large/removed.h"
+#include "crdt/partition/queue/queue.h"
 #include "crdt/partition/types/nested.h"
 #include "store/mutate/mutate.h"
 
@@ -217,6 +218,7 @@ static void put_element(struct open_key *k, enum item_type type, struct slice na
 void cells_put(struct open_key *k, enum item_type type, struct slice name, struct cell *cell)
 {
     k->is_unchanged = false;
+    if (type == ITEM_STRING) queue_apply_deletion(k, cell);
     if (LIKELY(!cell_type_of(type)->nested)) {
         put_element(k, type, name, cell);
         return;
@@ -270,7 +272,7 @@ bool cells_has_other_types(const struct open_key *k, enum item_type type)
     return false;
 }
 
-/* A DEL's tombstone stays until it is stable. A collection that follows it is not walked for each change. */
+/* A counter's reset stays for a while. A collection that follows it is not walked for each change. */
 enum cells_which cells_concerned(const struct open_key *k, bool is_whole, enum item_type type)
 {
     bool is_only_string = !is_whole && type != ITEM_STRING && key_shows(k, type);

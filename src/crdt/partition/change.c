@@ -12,6 +12,7 @@
 #include "base/mutant.h"
 #include "crdt/partition/large/cell_index.h"
 #include "crdt/partition/large/removed.h"
+#include "crdt/partition/queue/queue.h"
 #include "crdt/partition/shortcut/shortcut.h"
 #include "crdt/partition/types/nested.h"
 #include "store/mutate/mutate_list.h"
@@ -287,12 +288,23 @@ static bool needs_all_cells(const struct open_key *k, const struct change *chang
     return !is_one_string && key_has_entries(k);
 }
 
+/* Whether an eviction of the key would find the change's dot in it. */
+static bool leaves_its_dot(const struct change *change)
+{
+    if (cell_type_of(change->type)->removes_silently || change->scope == CHANGE_RANGE) return false;
+    return change_own_entry(change) || (change->scope == CHANGE_ADDS && change->expiry.dot == change->dot) ||
+           (change->cell && change->scope == CHANGE_ADDS && change->cell->expiry.dot == change->dot);
+}
+
 void change_join(struct open_key *k, const struct vector *known, const struct change *change,
                  const struct vector *their_seen, struct cell *mine)
 {
     struct joining joining = {.k = k, .known = known, .their_seen = their_seen, .change = change};
     struct named_cell named;
     expiry_join(k->crdt->origins, &k->expiry, change->expiry);
+    /* A copy closes a gap only if it has the changes since, too. */
+    if ((!leaves_its_dot(change) && !MUTANT(removal_is_not_queued)) || k->note.is_behind)
+        queue_note(k, change->dot);
     enum cells_which edited = needs_all_cells(k, change)
                                   ? cells_concerned(k, change->scope == CHANGE_KEY, change->type)
                                   : CELLS_NONE;

@@ -126,15 +126,22 @@ static void check_key(struct reader *reader, const struct origins *origins, unsi
                    message.flags & KEY_PART || has_entries == ((message.flags & KEY_HAS_ENTRIES) != 0));
 }
 
-static void check_summary(struct reader *reader)
+static void check_summary(struct reader *reader, const struct origins *origins, unsigned databases)
 {
     struct summary summary;
     summary_read(reader, &summary);
     check_vector(reader, summary.seen);
     check_vector(reader, summary.all_missing);
     check_vector(reader, summary.settled_missing);
-    check_vector(reader, summary.unmarked);
-    reader_require(reader, summary.forgotten <= TIME_MAX && summary.marks.len % sizeof(uint32_t) == 0);
+    if (summary.has_queue) check_vector(reader, summary.floor);
+    for (size_t i = 0; i < ARRAY_LEN(summary.for_old); i++) check_vector(reader, summary.for_old[i]);
+    reader_require(reader, summary.forgotten <= TIME_MAX);
+    struct reader records = reader_of(summary.records);
+    while (reader_has_more(&records) && !reader->failed) {
+        struct reader within = reader_within(reader, read_string(&records));
+        if (reader_has_more(&within)) check_key(&within, origins, databases);
+        reader->failed |= within.failed || records.failed;
+    }
 }
 
 bool crdt_localize(const struct origins *origins, const uint16_t *aliases, uint32_t last_alias,
@@ -151,7 +158,7 @@ bool crdt_localize(const struct origins *origins, const uint16_t *aliases, uint3
             check_change(&reader, origins, databases);
         break;
     case CRDT_KEY: check_key(&reader, origins, databases); break;
-    case CRDT_SUMMARY: check_summary(&reader); break;
+    case CRDT_SUMMARY: check_summary(&reader, origins, databases); break;
     }
     return !reader.failed && reader.at == reader.end;
 }
@@ -195,6 +202,7 @@ static bool covers_key(struct crdt *crdt, const struct bound *bound, const struc
 {
     const struct applying before = crdt_enter(crdt);
     const bool is_covered =
+        (!(message->flags & KEY_QUEUED) || vector_covers_all(bound->vector, message->missing)) &&
         covers(bound, message->expiry.dot) && covers_named_cells(crdt, bound, message->cells);
     crdt_leave(crdt, before);
     return is_covered;

@@ -1,10 +1,10 @@
 /* A partition's replicated state: its life, its clock and its vectors. See crdt.h. */
 #include "crdt/partition/large/removed.h"
-#include "crdt/partition/removals.h"
+#include "crdt/partition/queue/queue.h"
 
 #include <stdlib.h>
 
-#define VECTOR_COUNT  23
+#define VECTOR_COUNT  25
 #define SCRATCH_COUNT 8
 
 static void list_vectors(struct crdt *crdt, struct vector *all[VECTOR_COUNT])
@@ -23,9 +23,11 @@ static void list_vectors(struct crdt *crdt, struct vector *all[VECTOR_COUNT])
                                                   &crdt->their_missing.all,
                                                   &crdt->their_behind,
                                                   &crdt->their_missing.settled,
-                                                  &crdt->removals.checkpoint,
-                                                  &crdt->removals.unmarked,
-                                                  &crdt->removals.taken_until,
+                                                  &crdt->queue.floor,
+                                                  &crdt->queue.others,
+                                                  &crdt->queue.common,
+                                                  &crdt->queue.files[0].dots,
+                                                  &crdt->queue.files[1].dots,
                                                   &crdt->sums.checkpoint,
                                                   &crdt->flush_index.checkpoint,
                                                   &crdt->flush_index.base,
@@ -72,7 +74,6 @@ struct crdt *crdt_create(struct crdt_node *node, struct partition *partition,
     crdt->partition = partition;
     crdt->self = node->self;
     crdt->has_seen_more = true;
-    crdt->generation = 1;
     crdt->causes.next_expiry_ms = crdt->kept_waits_ms = INT64_MAX;
     crdt->present.clock_ms = crdt->everywhere_ms = INT64_MIN;
     crdt->passes.everywhere_ms = crdt->passes.expired_ms = INT64_MIN;
@@ -90,6 +91,7 @@ void crdt_destroy(struct crdt *crdt)
     struct vector *vectors[VECTOR_COUNT];
     if (!crdt) return;
     flush_index_clear(&crdt->flush_index);
+    queue_clear(crdt);
     list_vectors(crdt, vectors);
     for (size_t i = 0; i < VECTOR_COUNT; i++) vector_free(vectors[i]);
     for (size_t node = 0; node < ORIGIN_NODES; node++) {
@@ -106,9 +108,6 @@ void crdt_destroy(struct crdt *crdt)
     buffer_free(&crdt->passes.record);
     removed_free_all(crdt);
     free(crdt->history);
-    key_marks_clear(&crdt->removals.newer);
-    key_marks_clear(&crdt->removals.older);
-    key_marks_clear(&crdt->removals.taken);
     partition_destroy(&crdt->side);
     crdt->node->partitions[crdt->partition->id] = NULL;
     free(crdt);
@@ -176,7 +175,6 @@ void crdt_trim(struct crdt *crdt)
 void crdt_set_passive(struct crdt *crdt, bool is_passive)
 {
     crdt->is_applying = is_passive;
-    if (!is_passive) removals_end_load(crdt);
 }
 
 struct partition *crdt_partition(const struct crdt *crdt)
@@ -218,11 +216,7 @@ void crdt_end_reuse(struct crdt *crdt)
 
 bool crdt_has_seen(const struct crdt *crdt, struct slice seen)
 {
-    for (struct reader reader = reader_of(seen); reader_has_more(&reader);) {
-        const uint64_t dot = read_dot(&reader);
-        if (dot_alias(dot) && !vector_covers(&crdt->seen, dot)) return false;
-    }
-    return true;
+    return vector_covers_all(&crdt->seen, seen);
 }
 
 bool crdt_can_unfold(const struct crdt *crdt, const struct vector *gained, struct slice context)
@@ -269,6 +263,11 @@ uint64_t crdt_side_records(const struct crdt *crdt)
     return atomic_load_explicit(&crdt->unsettled_keys, memory_order_relaxed);
 }
 
+uint64_t crdt_queued_records(const struct crdt *crdt)
+{
+    return atomic_load_explicit(&crdt->queue.pending, memory_order_relaxed);
+}
+
 struct applying crdt_enter(struct crdt *crdt)
 {
     struct store_env *env = crdt->partition->env;
@@ -300,10 +299,7 @@ uint64_t crdt_next_dot(struct crdt *crdt)
 
 void crdt_forget_expiry(struct crdt *crdt, struct expiry *expiry)
 {
-    const struct stability *stability = &crdt->stability;
-    if (!expiry->dot) return;
-    if (!vector_covers(crdt->is_compacting ? &stability->stable : &stability->everywhere, expiry->dot))
-        return;
+    if (!expiry->dot || !vector_covers(&crdt->stability.everywhere, expiry->dot)) return;
     if (expiry->rank > crdt->forgotten) crdt->forgotten = expiry->rank;
     *expiry = EXPIRY_UNSET;
 }

@@ -19,6 +19,7 @@
 #include "store/partition.h"
 
 struct crdt;
+struct io;
 struct vector;
 
 /* A roster is a digest of the origins that the members run as. An ended origin's last changes may be in a
@@ -49,9 +50,14 @@ struct crdt_node {
     void (*notify)(void *context, struct crdt *crdt, struct slice dots, struct slice notice);
     _Atomic bool shares_evictions, all_members_evict;
     _Atomic bool is_short_of_room; /* for metadata, so compaction postpones nothing */
-    uint32_t large_cells;          /* a key with more is large; set by crdt_node_init() */
-    uint32_t span_bytes;           /* of a partition's WAL between two passes that it records; the same */
-    bool sends_parts; /* it uses parts.h and removed.h. Constant; a merge of archives keeps keys whole */
+    /* Of all partitions' queues (queue/queue.h). With a limit of 0 they stay in memory. */
+    _Atomic int64_t queue_limit, queue_bytes, queue_file_bytes;
+    _Atomic uint64_t queue_losses; /* how often a partition has given up its files */
+    /* For those files; `directory` has PATH_MAX bytes. NULL: there is none. */
+    struct io *(*find_directory)(struct partition *partition, char *directory);
+    uint32_t large_cells; /* a key with more is large; set by crdt_node_init() */
+    uint32_t span_bytes;  /* of a partition's WAL between two passes that it records; the same */
+    bool sends_parts;     /* it uses parts.h and removed.h. Constant; a merge of archives keeps keys whole */
     void *context;
     /* Takes a record for the WAL (durable.h), valid during the call. `body.ptr` is NULL if there was no
      * memory to encode it. NULL: nothing is kept. */
@@ -84,6 +90,7 @@ uint64_t crdt_side_bytes(const struct crdt *crdt);
 uint64_t crdt_side_entries(const struct crdt *crdt); /* a few for a key */
 /* The keys that compaction has still to look at: 0 in an idle, healthy cluster. Any thread. */
 uint64_t crdt_side_records(const struct crdt *crdt);
+uint64_t crdt_queued_records(const struct crdt *crdt); /* likewise; a file counts as one */
 
 /* While it goes through a large key or many keys, it calls `pause` after every few hundred cells. That may
  * let the thread do other things, but the partition has to stay locked. NULL: no more. */
@@ -165,14 +172,10 @@ void crdt_follow_cells(struct crdt *crdt, bool begins);
 /* These append one message to `out`. A key without state can be exported too. */
 void crdt_export_seen(const struct crdt *crdt, struct buffer *out); /* CRDT_VECTOR */
 void crdt_export_summary(const struct crdt *crdt, struct buffer *out);
-/* For a repair, and the end of a snapshot: with the keys that have lost anything (removals.h). */
-void crdt_export_summary_with_marks(const struct crdt *crdt, struct buffer *out);
 void crdt_export_key(struct crdt *crdt, uint8_t db, struct slice key, struct buffer *out);
-/* For a repair: of an evicted key, it may claim that more is missing (notices.h). */
-void crdt_export_key_to_peer(struct crdt *crdt, uint8_t db, struct slice key, struct buffer *out);
 
-/* Joins another node's state: its summary, and, as of that moment, each key once whose digests differ.
- * Nothing else may change the partition from begin to end. Loading a snapshot is a repair of an empty
+/* Joins another node's state: its summary, and, as of that moment, each key once whose digests differ, and
+ * the records of its queue that this node has not seen. Nothing else may change the partition from begin to end. Loading a snapshot is a repair of an empty
  * partition with all keys. False: no memory, and nothing has begun. */
 bool crdt_repair_begin(struct crdt *crdt, struct slice bytes); /* a CRDT_SUMMARY */
 void crdt_repair_key(struct crdt *crdt, struct slice bytes);   /* a CRDT_KEY */
@@ -183,9 +186,6 @@ void crdt_repair_late_key(struct crdt *crdt, uint8_t db, struct slice key);
  * evicted stays away. Otherwise caches would refill each other for ever. */
 void crdt_repair_keep_evicted(struct crdt *crdt);
 bool crdt_repair_source_has_missing(const struct crdt *crdt); /* of the last repair that has begun */
-/* Before the repair whose summary is `bytes`: visits the keys that it needs although digests may be equal. A
- * key that a removal has emptied here looks like one that the source has filled again and evicted. */
-void crdt_repair_find_emptied(struct crdt *crdt, struct slice bytes, crdt_visit *visit, void *context);
 
 /* ---- compaction ---- */
 

@@ -161,13 +161,13 @@ static bool find_field_rank(void *context, enum item_type type, struct slice nam
     return false;
 }
 
-/* Leaves nothing under the name, since even a tombstone would be newer than a derived dot. */
+/* Leaves no entry or expiry time under the name, since any would be newer than a derived dot. */
 static void clear_key(struct crdt *crdt, struct dumped_key key)
 {
     struct open_key k;
     uint64_t field_rank = 0;
     key_open(&k, crdt, key.db, key.name);
-    if (!k.entry->item && !k.has_note) return;
+    if (!k.entry->item && !k.has_note && !k.queued.has_record) return;
     key_mute_if_hidden(&k);
     cells_each(&k, CELLS_ALL, find_field_rank, &field_rank);
     if (field_rank > crdt->forgotten) crdt->forgotten = field_rank;
@@ -293,6 +293,7 @@ static void commit(struct crdt *crdt, const struct derivation *derivation, uint6
     const struct slice written = buffer_contents(&derivation->written);
     struct dumped_key key;
     vector_add(&crdt->seen, dot_make(end_time, derivation->alias));
+    vector_add(&crdt->queue.floor, dot_make(end_time, derivation->alias));
     if (end_time > crdt->clock) crdt->clock = end_time;
     flush_index_note_any(&crdt->flush_index, &crdt->seen); /* the keys were noted before it covered them */
     crdt->has_context = false;

@@ -6,7 +6,7 @@
 #include "crdt/partition/compaction/outcome.h"
 #include "crdt/partition/compaction/passes.h"
 #include "crdt/partition/doubt/freed.h"
-#include "crdt/partition/removals.h"
+#include "crdt/partition/queue/queue.h"
 #include "crdt/partition/shortcut/shortcut.h"
 #include "store/mutate/mutate.h"
 
@@ -19,7 +19,7 @@ enum {
     EVICTION_ESTIMATES = 2,  /* a large key's entries were not looked at */
     EVICTION_NO_MEMORY = 4,
     EVICTION_OF_DB = 8, /* of all its keys, for lack of memory */
-    EVICTION_MISS = 16, /* nothing is evicted: a write has missed the key, which gets a mark (removals.h) */
+    EVICTION_MISS = 16, /* only in the WAL of 0.5.0: nothing is evicted, but a write has missed the key */
     EVICTION_FLAGS = 31
 };
 
@@ -104,11 +104,6 @@ void durable_log_eviction(const struct open_key *k)
                      (k->store_leads ? EVICTION_ESTIMATES : 0));
 }
 
-void durable_log_miss(const struct open_key *k)
-{
-    log_eviction(k->crdt, &k->key, EVICTION_MISS);
-}
-
 void durable_log_failure(const struct open_key *k)
 {
     k->crdt->has_replay_failed = true;
@@ -132,7 +127,7 @@ bool durable_log_compaction(const struct open_key *k)
 {
     struct crdt *crdt = k->crdt;
     if (!crdt->node->journal || crdt->is_replaying) return true;
-    /* What a key's note says of evictions may have moved to the summary, which this record lacks. */
+    /* 0.5.0 would lose what the key's note says of evictions. */
     if (evicted_any(&crdt->missing, k->key.db) || !durable_is_small(k)) return false;
     struct buffer key = {0};
     crdt_export_key(crdt, k->key.db, k->key.name, &key);
@@ -158,19 +153,11 @@ bool durable_export_first_state(const struct crdt *crdt, struct buffer *out)
     return true;
 }
 
-void durable_export_state(const struct crdt *crdt, struct buffer *out)
+void durable_export_state(const struct crdt *crdt, struct slice records, struct buffer *out)
 {
     write_byte(out, crdt->has_lost_key);
-    write_varint(out, crdt->missing_epoch);
-    crdt_export_summary(crdt, out);
-}
-
-bool durable_export_last_state(const struct crdt *crdt, struct buffer *out)
-{
-    if (!removals_are_exported(crdt)) return false;
-    durable_export_state(crdt, out);
-    removals_export(crdt, out);
-    return true;
+    write_varint(out, 0);
+    summary_export(crdt, &records, out);
 }
 
 static void find(struct crdt *crdt, uint8_t db, struct slice name, struct entry *entry)
@@ -257,12 +244,14 @@ static bool localize_remark(const struct crdt *crdt, const uint16_t *aliases, ui
         message = read_string(&reader);
         break;
     case REMARK_FLUSH:
+    case REMARK_QUEUED:
     case REMARK_CONFIRMED: message = body; break;
     default: return true;
     }
-    return !reader.failed && crdt_localize(crdt->origins, aliases, last_alias, crdt->partition->databases,
-                                           remark == REMARK_OUTCOME ? CRDT_KEY : CRDT_VECTOR,
-                                           (uint8_t *)message.ptr, message.len);
+    return !reader.failed &&
+           crdt_localize(crdt->origins, aliases, last_alias, crdt->partition->databases,
+                         remark == REMARK_OUTCOME || remark == REMARK_QUEUED ? CRDT_KEY : CRDT_VECTOR,
+                         (uint8_t *)message.ptr, message.len);
 }
 
 bool durable_localize(const struct crdt *crdt, const uint16_t *aliases, uint32_t last_alias,
@@ -319,7 +308,6 @@ static bool replay_change(struct crdt *crdt, struct slice lag, struct slice chan
     vector_write(&crdt->their_seen, seen);
     enum crdt_result result = seen->failed ? CRDT_NO_MEMORY : crdt_apply(crdt, change, buffer_contents(seen));
     crdt->has_replay_failed |= result == CRDT_NO_MEMORY;
-    removals_narrow(crdt); /* after a flush */
     return result == CRDT_DONE;
 }
 
@@ -329,6 +317,14 @@ static void replay_placeholder(struct crdt *crdt, uint8_t db, struct slice name)
     key_open(&k, crdt, db, name);
     if (k.expiry.dot) freed_leave_placeholder(&k);
     key_close(&k);
+}
+
+static bool restore_record(struct crdt *crdt, struct slice bytes, const struct vector *seen)
+{
+    const struct key_message record = key_message_of(bytes);
+    if (!(record.flags & KEY_QUEUED) || !key_message_is_covered(crdt, &record, seen)) return false;
+    queue_take(crdt, bytes);
+    return true;
 }
 
 static bool replay_remark(struct crdt *crdt, unsigned remark, uint8_t db, struct reader *reader)
@@ -341,6 +337,7 @@ static bool replay_remark(struct crdt *crdt, unsigned remark, uint8_t db, struct
     case REMARK_PLACEHOLDER: replay_placeholder(crdt, db, read_rest(reader)); break;
     case REMARK_FLUSH: vector_read(&crdt->flush_stable, read_rest(reader)); break;
     case REMARK_CONFIRMED: confirmed_replay(crdt, read_rest(reader)); break;
+    case REMARK_QUEUED: return restore_record(crdt, read_rest(reader), durable_replayed_vector(crdt));
     default: break;
     }
     return true;
@@ -359,7 +356,8 @@ static bool replay_eviction(struct crdt *crdt, struct reader *reader)
     }
     key_open(&k, crdt, db, read_rest(reader));
     if (flags & EVICTION_MISS) {
-        removals_mark(crdt, &k.key);
+        queue_note_vector(&k, &crdt->seen);
+        queue_store(&k);
         return true;
     }
     crdt->missing.is_any_key |= (flags & EVICTION_OF_ANY_KEY) != 0;
@@ -376,8 +374,7 @@ static bool replay_eviction(struct crdt *crdt, struct reader *reader)
 static bool restore_state(struct crdt *crdt, struct reader *reader)
 {
     crdt->has_lost_key = read_byte(reader);
-    crdt->missing_epoch = (uint32_t)read_varint(reader);
-    if (crdt->missing_epoch == EPOCH_OF_CONFIRMED) {
+    if (read_varint(reader) == EPOCH_OF_CONFIRMED) {
         confirmed_restore(crdt, read_string(reader));
         return true;
     }
@@ -388,16 +385,22 @@ static bool restore_state(struct crdt *crdt, struct reader *reader)
         return false;
     }
     summary_read(&again, &summary);
-    removals_restore(crdt, &summary);
     if (!vector_dominates(&crdt->their_seen, &crdt->seen)) return false;
     vector_copy(&crdt->seen, &crdt->their_seen);
     crdt->has_context = false;
     vector_copy(&crdt->missing.all, &crdt->their_missing.all);
-    vector_copy(&crdt->missing.settled, &crdt->their_missing.settled);
+    /* This node may have moved other records to its files than the writer, or given them up. */
+    vector_merge(&crdt->missing.settled, &crdt->their_missing.settled);
+    vector_intersect(&crdt->missing.settled, &crdt->missing.all);
+    vector_add_all(&crdt->queue.floor, summary.floor);
     crdt->missing.dbs = crdt->their_missing.dbs;
     crdt->missing.is_any_key = crdt->their_missing.is_any_key;
     crdt->missing.has_persisted = crdt->their_missing.has_persisted;
-    crdt->forgotten = crdt->their_forgotten;
+    if (crdt->their_forgotten > crdt->forgotten) crdt->forgotten = crdt->their_forgotten;
+    for (struct reader records = reader_of(summary.records); reader_has_more(&records);) {
+        const struct slice record = read_string(&records);
+        if (record.len && !restore_record(crdt, record, &crdt->seen)) return false;
+    }
     return true;
 }
 
@@ -405,7 +408,6 @@ static void open_empty(struct open_key *k, struct crdt *crdt, uint8_t db, struct
 {
     key_open(k, crdt, db, name);
     key_drop(k);
-    k->note = (struct key_note){.generation = crdt->generation};
 }
 
 static bool restore_key(struct crdt *crdt, struct reader *reader, const struct vector *seen)
@@ -427,13 +429,15 @@ static bool restore_key(struct crdt *crdt, struct reader *reader, const struct v
     else
         change_join_key(&k, &(struct vector){0}, message.cells, seen, CELL_SCOPE_STATE);
     cells_refresh_state(&k, message.flags & KEY_LAST);
-    k.note.is_emptied = message.flags & KEY_EMPTIED ||
-                        (message.flags & KEY_HAS_ENTRIES && message.flags & KEY_LAST && !key_has_entries(&k));
-    k.note.generation = crdt->generation;
+    const bool is_complete = (message.flags & (KEY_PART | KEY_LAST)) != KEY_PART;
+    k.queued.is_emptied = !key_has_entries(&k) &&
+                          (message.flags & KEY_EMPTIED || (message.flags & KEY_HAS_ENTRIES && is_complete));
     k.note.is_behind = message.flags & KEY_BEHIND;
-    k.note.is_missing = message.flags & KEY_MISSING;
     vector_read(&crdt->key_behind, message.behind);
-    vector_read(&crdt->key_missing, message.missing);
+    for (struct reader dots = reader_of(message.missing); reader_has_more(&dots);)
+        queue_note(&k, read_word(&dots));
+    k.queued.is_missing |= message.missing.len && key_is_absent(&k);
+    if (k.queued.is_emptied && !k.queued.has_dots) queue_note_vector(&k, seen);
     k.is_unchanged = is_old; /* so the flush index does not list it */
     key_close(&k);
     return true;
@@ -500,9 +504,7 @@ static void forget_all(struct crdt *crdt)
     buffer_clear(&crdt->large.keys);
     crdt->large = (struct large_sweep){.keys = crdt->large.keys};
     crdt->unknown_removal = 0;
-    vector_clear(&crdt->removals.checkpoint);
-    vector_clear(&crdt->removals.unmarked);
-    vector_clear(&crdt->removals.taken_until);
+    queue_clear(crdt);
     for (unsigned node = 0; node < ORIGIN_NODES; node++) {
         struct member_report *report = crdt->stability.reports[node];
         if (!report) continue;
@@ -543,10 +545,8 @@ static bool find_key_of_change(struct slice change, struct slice *key)
 static bool find_key_of_eviction(uint8_t flags, struct reader *reader, struct slice *key)
 {
     switch (remark_of(flags)) {
-    case REMARK_OUTCOME:
-        read_word(reader);
-        *key = key_message_of(read_rest(reader)).key;
-        return true;
+    case REMARK_OUTCOME: read_word(reader); [[fallthrough]];
+    case REMARK_QUEUED: *key = key_message_of(read_rest(reader)).key; return true;
     case REMARK_FOLD:
         read_word(reader);
         read_string(reader);
@@ -682,6 +682,7 @@ enum durable_result durable_apply(struct crdt *crdt, enum dotted_op op, struct s
     if (!crdt_reserve(crdt)) return DURABLE_NO_MEMORY;
     const struct replaying before = durable_begin_replay(crdt);
     const bool is_valid = apply(crdt, op, payload);
+    queue_relieve(crdt);
     durable_end_replay(crdt, before);
     if (UNLIKELY(payload.len > SCRATCH_KEPT_BYTES)) crdt_trim(crdt);
     if (crdt->has_replay_failed) return DURABLE_NO_MEMORY;

@@ -13,7 +13,7 @@
  *     COMPACTION     | key |                        what is left of it
  *     DROP           |                              the partition is as if it had never seen anything
  *
- *     STATE          | has it lost a key? | epoch of what is missing | summary |
+ *     STATE          | has it lost a key? | epoch, now 0 | summary |
  *     KEY            | key |                        replaces all that an earlier record said of the key
  *     STRING         | short change |               the same, for a string of one write
  *     PART           | key |                        replaces the cells that it names (parts.h)
@@ -30,6 +30,7 @@
  *     PASS            what compaction could drop with all members (compaction/passes.h)
  *     CONFIRMED       | vector |   all members have seen it (compaction/confirmed.h)
  *     PLACEHOLDER     | key |      it was freed to make room (doubt/freed.h)
+ *     QUEUED          | record |   of the queue, from a repair or compaction (queue/queue.h)
  *     FLUSH           | vector |   the next change is a flush, which forgets these expiry times (flush.c)
  *
  * Every eviction is recorded, behind the change or key that caused it, and a replay
@@ -46,9 +47,8 @@
 void durable_watch(struct crdt *crdt, crdt_watcher *watch, void *context);
 /* The STATE that begins a snapshot (compaction/confirmed.h). False: there is no need for one. */
 bool durable_export_first_state(const struct crdt *crdt, struct buffer *out);
-void durable_export_state(const struct crdt *crdt, struct buffer *out);
-/* The STATE that ends a snapshot, since it has the marks (removals.h). False: there is no need for one. */
-bool durable_export_last_state(const struct crdt *crdt, struct buffer *out);
+/* `records`: some of the queue (queue/queue.h), each with its length. */
+void durable_export_state(const struct crdt *crdt, struct slice records, struct buffer *out);
 /* Returns DOTTED_KEY or DOTTED_STRING. Sets `out->failed` for a key that has no dots yet. */
 enum dotted_op durable_export_key(struct crdt *crdt, uint8_t db, struct slice key, struct buffer *out);
 

@@ -2,28 +2,16 @@
 #include "crdt/partition/early_eviction.h"
 
 #include "crdt/partition/durable.h"
-#include "crdt/partition/internal.h"
+#include "crdt/partition/queue/queue.h"
 
 bool crdt_undo_load(struct crdt *crdt)
 {
     vector_clear(&crdt->flush_stable);
     vector_clear(&crdt->their_seen);
-    key_marks_clear(&crdt->removals.taken);
     if (durable_apply(crdt, DOTTED_DROP, SLICE("")) != DURABLE_DONE) return false;
     while (partition_free_some(&crdt->side, UINT32_MAX)) continue;
     slab_trim(&crdt->side.slab);
     return true;
-}
-
-/* No note ripens before the node has heard from its peers, and a note can be as large as its key. If all
- * members had confirmed the key's writes, the partition's summary takes the note's place at once. */
-static void drop_confirmed_note(struct open_key *k)
-{
-    struct crdt *crdt = k->crdt;
-    if (!k->note.is_missing || !vector_dominates(&crdt->confirmed, &crdt->key_missing)) return;
-    vector_merge(&crdt->missing.settled, &crdt->key_missing);
-    k->note.is_missing = false;
-    k->expiry = EXPIRY_UNSET;
 }
 
 bool crdt_evict_early(struct crdt *crdt, const struct key *key)
@@ -36,8 +24,8 @@ bool crdt_evict_early(struct crdt *crdt, const struct key *key)
         const struct replaying before = durable_begin_replay(crdt);
         key_open(&k, crdt, key->db, key->name.len ? buffer_contents(&name) : SLICE(""));
         evicted_drop(&k, true);
-        drop_confirmed_note(&k);
         key_close(&k);
+        queue_relieve(crdt);
         crdt->partition->env->stats.evicted_keys++;
         durable_end_replay(crdt, before);
         has_memory = !crdt->has_replay_failed;

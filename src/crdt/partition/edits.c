@@ -21,6 +21,7 @@
 
 #include "base/mutant.h"
 #include "crdt/lattice/edit.h"
+#include "crdt/partition/queue/queue.h"
 #include "store/mutate/mutate.h"
 
 #define INDEXED_BYTES_MAX 4096 /* a longer write would cost more in the index than a replay does */
@@ -285,6 +286,7 @@ static void replay_deferred(struct crdt *crdt, uint8_t db, struct slice name)
 void crdt_end_run(struct crdt *crdt)
 {
     crdt->is_in_run = false;
+    queue_sweep(crdt);
     if (LIKELY(!buffer_len(&crdt->deferred_keys) && !crdt->deferred_keys.failed)) return;
     const struct applying before = crdt_enter(crdt);
     for (struct reader keys = reader_of(buffer_contents(&crdt->deferred_keys)); reader_has_more(&keys);) {
@@ -317,7 +319,8 @@ bool edits_apply_in_place(struct open_key *k, const struct change *change)
     if (!is_one_edit(k, change, &edit)) return false;
     const struct cell_entry *entry = &change->cell->entries[0];
     const uint64_t tip = k->note.text_tip;
-    if (vector_covers(&crdt->seen, entry->dot)) return false;
+    if (vector_covers(&crdt->seen, entry->dot) || dot_is_before(crdt->origins, entry->dot, k->queued.deleted))
+        return false;
     if (k->note.owes_replay) {
         edits_drop_index(k);
         store_entry(k, entry);

@@ -1,13 +1,13 @@
 /* Eviction. It is no removal, even where it is shared (notices.h): the key falls back to "nothing seen". A
  * cluster in which no node evicts never comes here.
  *
- * - The partition keeps a vector that covers all that is missing. A key's note has its own share until that
- *   is stable, so that a recent eviction keeps no other key out. An absent key that these may cover says
- *   nothing in a join.
- * - A change to a part of such a key is dropped. One that replaces the key makes it whole again.
- * - A key that may lack dropped changes is "behind": it keeps the vector up to which it is whole, and is not
- *   compacted. A node whose policy may evict it drops it if it may be outdated. A write rewrites it
- *   whole.
+ * - The partition keeps a vector that covers all that is missing. The queue (queue/queue.h) has each key's
+ *   share until that is stable, so that a recent eviction keeps no other key out. An absent key that these
+ *   may cover says nothing in a join.
+ * - A change to a part of such a key is missed. A copy, or a write of the whole key, makes it whole again if
+ *   it had seen the queue's floor and the key's record.
+ * - Otherwise the key has a *gap*, and a node whose policy may evict it does so. On other nodes it is
+ *   "behind": it keeps the vector up to which it is whole, takes changes as usual, and is not compacted.
  * - Under a volatile-* policy only keys with a TTL go missing, so an absent key without one has been deleted.
  *   The price: a new key replaces an evicted one of the same name. Two races need care. A TTL that other
  *   nodes have not seen yet outlives the evicted key until it is stable. And a key that has lost its TTL by
@@ -17,6 +17,7 @@
 #include "crdt/partition/internal.h"
 
 #include "base/mutant.h"
+#include "crdt/partition/queue/queue.h"
 #include "store/mutate/mutate.h"
 
 #define LOOKED_AT_MAX 128 /* elements: of a larger key all that was seen counts as missing */
@@ -29,7 +30,6 @@ static bool evicts_any_key(const struct config *config)
 bool evicted_is_allowed(const struct open_key *k)
 {
     const struct config *config = k->crdt->partition->env->config;
-    if (k->crdt->is_replaying) return false; /* the WAL names what was evicted */
     if (!config->maxmemory_bytes || config->maxmemory_policy == CONFIG_POLICY_NOEVICTION) return false;
     return evicts_any_key(config) || k->expiry.at_ms != EXPIRY_NONE;
 }
@@ -52,10 +52,8 @@ static void note_dot(struct open_key *k, uint64_t dot)
 {
     struct crdt *crdt = k->crdt;
     if (!dot) return;
-    if (!k->note.is_missing) vector_clear(&crdt->key_missing);
-    k->note.is_missing = true;
-    k->note.generation = crdt->generation;
-    vector_add(&crdt->key_missing, dot);
+    k->queued.is_missing = true;
+    if (!MUTANT(eviction_is_not_queued)) queue_note(k, dot);
     vector_add(&crdt->missing.all, dot);
     bitmap_add(&crdt->missing.dbs, k->key.db);
     doubt_grows(crdt, false);
@@ -127,9 +125,9 @@ void evicted_drop(struct open_key *k, bool may_estimate)
 /* A key that a join is changing may hold entries that `seen` does not cover yet. */
 void evicted_drop_key(struct open_key *k)
 {
-    const struct eviction_news news = notices_before_eviction(k);
+    const uint64_t rank = notices_before_eviction(k);
     evicted_drop(k, k->store_leads);
-    notices_after_eviction(k, news);
+    notices_after_eviction(k, rank);
     durable_log_eviction(k);
 }
 
@@ -142,6 +140,8 @@ void evicted_note_all(struct crdt *crdt, uint8_t db)
     vector_merge(&crdt->missing.all, &crdt->their_seen);
     vector_add(&crdt->missing.all, crdt->incoming);
     vector_copy(&crdt->missing.settled, &crdt->missing.all);
+    vector_merge(&crdt->queue.floor, &crdt->missing.all);
+    queue_doubt_emptied(crdt);
 }
 
 void evicted_lose_db(struct crdt *crdt, uint8_t db)
@@ -161,7 +161,6 @@ void evicted_forget(struct crdt *crdt)
     vector_clear(&crdt->missing.settled);
     crdt->missing.dbs = (struct bitmap256){0};
     crdt->missing.is_any_key = crdt->missing.has_persisted = false;
-    crdt->missing_epoch++;
 }
 
 const struct vector *evicted_key_vector(const struct open_key *k)
@@ -169,13 +168,17 @@ const struct vector *evicted_key_vector(const struct open_key *k)
     return k->note.is_behind ? &k->crdt->key_behind : &k->crdt->seen;
 }
 
-void evicted_settle(struct open_key *k, const struct vector *known, const struct vector *seen,
-                    bool is_suspect)
+void evicted_settle(struct open_key *k, const struct vector *known, bool keeps_gap)
 {
-    k->note.is_behind = !vector_dominates(known, seen);
+    struct crdt *crdt = k->crdt;
+    k->is_unchanged = false;
+    k->note.is_behind = keeps_gap || !vector_dominates(known, &crdt->queue.floor) ||
+                        (k->queued.has_dots && !vector_dominates(known, &crdt->key_missing));
+    if (MUTANT(copy_closes_any_gap)) k->note.is_behind = false;
     if (!k->note.is_behind) return;
-    vector_copy(&k->crdt->key_behind, known);
-    if (is_suspect && evicted_is_allowed(k)) evicted_drop_key(k);
+    vector_copy(&crdt->key_behind, known);
+    /* The WAL names what was evicted. */
+    if (evicted_is_allowed(k) && !crdt->is_replaying) evicted_drop_key(k);
 }
 
 /* ---- searching a key's entries ---- */

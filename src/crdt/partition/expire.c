@@ -9,6 +9,8 @@
 #include "crdt/partition/compaction/outcome.h"
 
 #include "base/mutant.h"
+#include "crdt/partition/doubt/freed.h"
+#include "crdt/partition/queue/queue.h"
 #include "store/event.h"
 #include "store/hidden.h"
 #include "types/hash.h"
@@ -128,44 +130,82 @@ static bool find_old_entry(void *context, enum item_type type, struct slice name
     return false;
 }
 
-/* Can a member that is away have the key, and have extended its TTL? Its last report here says nothing of
- * that: a quiet partition gets none, and a link may have worked in one direction since. */
-static bool may_be_renewed(struct open_key *k)
+/* A member that is away can have extended the TTL of what was written up to this time; INT64_MIN: none can.
+ * Its last report here says nothing of that: a quiet partition gets none, and a link may have worked in one
+ * direction since. */
+static int64_t find_contact_ms(const struct crdt *crdt, struct expiry expiry)
 {
-    const struct crdt *crdt = k->crdt;
-    struct age_search search = {.before_ms = INT64_MIN};
-    if (crdt->everywhere_ms > k->expiry.at_ms && vector_covers(&crdt->stability.everywhere, k->expiry.dot))
-        return false;
+    if (MUTANT(frees_renewed_key)) return INT64_MIN;
+    if (crdt->everywhere_ms > expiry.at_ms && vector_covers(&crdt->stability.everywhere, expiry.dot))
+        return INT64_MIN;
     for (uint64_t away = crdt->away & crdt->members; away; away &= away - 1) {
         const struct member_report *report = crdt->stability.reports[__builtin_ctzll(away)];
-        if (report && report->clock_ms > k->expiry.at_ms && vector_covers(&report->seen, k->expiry.dot))
-            continue;
-        search.before_ms = (crdt->away_since_ms ? crdt->away_since_ms : crdt->started_ms) + CONTACT_MARGIN_MS;
+        if (report && report->clock_ms > expiry.at_ms && vector_covers(&report->seen, expiry.dot)) continue;
+        return (crdt->away_since_ms ? crdt->away_since_ms : crdt->started_ms) + CONTACT_MARGIN_MS;
     }
-    if (MUTANT(frees_renewed_key)) return false;
-    if (search.before_ms == INT64_MIN) return false;
-    if (dot_ms(k->expiry.dot) <= search.before_ms) return true;
-    cells_each(k, CELLS_ALL, find_old_entry, &search);
-    return search.is_found;
+    return INT64_MIN;
 }
 
-static bool free_cell(void *context, enum item_type type, struct slice name, struct cell *cell)
+static struct stability among_present(const struct crdt *crdt)
 {
-    return forget_expired(cell, context);
-}
-
-bool expire_free_key(struct open_key *k)
-{
-    struct crdt *crdt = k->crdt;
     struct stability present = crdt->stability;
     present.stable = crdt->present.seen;
     present.clock_ms = crdt->present.clock_ms;
     present.silent |= crdt->away & crdt->members;
+    return present;
+}
+
+bool expire_is_final(struct open_key *k)
+{
+    const struct stability present = among_present(k->crdt);
+    if (!forget_has_expired(&present, k->expiry)) return false;
+    struct age_search search = {.before_ms = find_contact_ms(k->crdt, k->expiry)};
+    if (search.before_ms == INT64_MIN) return true;
+    /* The record of a placeholder has the dot of its write, unless that was confirmed. */
+    if (dot_ms(key_is_freed(k) ? k->queued.deleted : k->expiry.dot) <= search.before_ms) return false;
+    cells_each(k, CELLS_ALL, find_old_entry, &search);
+    return !search.is_found;
+}
+
+/* A write that some member lacks goes on beating the older writes that it may have. */
+static bool free_entries(struct open_key *k, enum item_type type, struct cell *cell,
+                         const struct stability *stability)
+{
+    for (uint32_t i = 0; i < cell->count; i++) {
+        const struct cell_entry *entry = &cell->entries[i];
+        if (vector_covers(&stability->everywhere, entry->dot) ||
+            !vector_covers(&stability->stable, entry->dot))
+            continue;
+        queue_note(k, entry->dot);
+        k->queued.is_emptied = true; /* key_close() checks that */
+        if (type == ITEM_STRING && entry->kind == CELL_VALUE && !MUTANT(expired_write_is_not_queued))
+            k->queued.deleted = dot_newer(cell->origins, k->queued.deleted, entry->dot);
+    }
+    return forget_expired(cell, stability);
+}
+
+static bool free_cell(void *context, enum item_type type, struct slice name, struct cell *cell)
+{
+    struct open_key *k = context;
+    const struct stability present = among_present(k->crdt);
+    return free_entries(k, type, cell, &present);
+}
+
+bool expire_free_key(struct open_key *k)
+{
     /* The timing wheel announces it first. A replay has no events. */
-    if (k->entry->item && !k->was_hidden && !crdt->is_replaying) return false;
-    if (!forget_has_expired(&present, k->expiry) || may_be_renewed(k)) return false;
-    cells_edit(k, CELLS_LIVE, free_cell, &present);
+    if ((k->entry->item && !k->was_hidden && !k->crdt->is_replaying) || !expire_is_final(k)) return false;
+    cells_edit(k, CELLS_LIVE, free_cell, k);
     return true;
+}
+
+bool expire_free_field(struct open_key *k, struct cell *cell)
+{
+    const struct stability *stability = &k->crdt->stability;
+    if (!forget_has_expired(stability, cell->expiry) || !cell->count) return false;
+    if (stability->silent && dot_ms(cell->entries[0].dot) <= find_contact_ms(k->crdt, cell->expiry))
+        return false;
+    return free_entries(k, ITEM_HASH, cell, stability);
 }
 
 /* ---- the timing wheel ---- */

@@ -1,7 +1,7 @@
 /* FLUSHDB, and FLUSHALL for one database: a change that removes what it had seen of every key.
  *
  * A key with sums is removed by a change of its own first, which carries their TAKENs. Keys of which nothing
- * remains go together, as on a node alone, and leave no note that they were emptied. Most of those are not
+ * remains go together, as on a node alone, and leave no record that they were emptied. Most of those are not
  * even looked at (flush_index.h).
  *
  * A key's expiry time remains unless it is stable. The WAL gets the vector that decides that, so that a
@@ -10,7 +10,7 @@
 
 #include "base/mutant.h"
 #include "crdt/partition/compaction/confirmed.h"
-#include "crdt/partition/removals.h"
+#include "crdt/partition/queue/queue.h"
 #include "store/mutate/mutate_flush.h"
 
 struct survey {
@@ -213,10 +213,10 @@ void flush_capture(struct crdt *crdt, uint8_t db)
 {
     struct survey survey = {.crdt = crdt, .their_seen = &crdt->seen, .db = db};
     struct applying before = crdt_enter(crdt);
-    removals_mark_all(crdt);
     survey_db(&survey);
     take_sums(&survey);
     const struct change change = {.dot = crdt_next_dot(crdt), .scope = CHANGE_DB, .db = db};
+    vector_add(&crdt->queue.floor, change.dot);
     remove_from_each(&survey, change.dot, true);
     flush_index_note_flush(&crdt->flush_index, db);
     crdt_tell_watch(crdt, db, (struct slice){0});
@@ -250,7 +250,7 @@ static void remove_unlisted(struct survey *survey)
 void flush_receive(struct crdt *crdt, const struct change *change, const struct vector *their_seen)
 {
     struct survey survey = {.crdt = crdt, .their_seen = their_seen, .db = change->db};
-    removals_mark_all(crdt);
+    vector_add(&crdt->queue.floor, change->dot);
     survey_db(&survey);
     if (MUTANT(flush_removes_unseen)) survey.has_unseen = false;
     remove_from_each(&survey, change->dot, vector_dominates(their_seen, &crdt->seen));

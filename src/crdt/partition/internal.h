@@ -5,6 +5,7 @@
  *     it shows, and compaction is done with it   in its element's metadata; a string's and a stream's own
  *                                                cell in the key's
  *     its type is nested, and shows              in the value (types/nested.h)
+ *     it is a tombstone                          in the queue (queue/queue.h)
  *     a large key was removed a moment ago       in the removed value (removed.h)
  *     otherwise                                  in the side table; if it shows, its metadata is all zeros
  *
@@ -28,8 +29,8 @@
 #include "crdt/partition/cell_type.h"
 #include "crdt/partition/durable.h"
 #include "crdt/partition/flush_index.h"
-#include "crdt/partition/key_marks.h"
 #include "crdt/partition/large/parts.h"
+#include "crdt/partition/queue/state.h"
 #include "types/meta.h"
 #include "types/stream.h"
 
@@ -38,7 +39,7 @@
 /* What a partition lacks through the eviction of any node. See evicted.c. */
 struct missing {
     struct vector all;     /* covers every entry that is missing */
-    struct vector settled; /* the same without those that keys' notes still account for */
+    struct vector settled; /* the same without those that the queue's index has */
     struct bitmap256 dbs;  /* in which anything is missing */
     bool is_any_key;       /* else only keys with a TTL, under a volatile-* policy, */
     bool has_persisted;    /* ... and with this, keys whose TTL was removed after their eviction */
@@ -49,16 +50,10 @@ struct doubt {
     uint64_t agreeing;                 /* node IDs, */
     int policy;                        /* ... under this maxmemory-policy */
     bool has_grown, has_met_freed_key; /* in the last repair */
+    bool has_met_late_source;          /* ... whose source had not seen the last change of a freed key */
     bool wants_keys;                   /* a freed key has been renewed (freed.h) */
+    uint64_t asked_in_vain;            /* node IDs that have none of the renewed keys */
     int64_t asked_ms, gap_ms;          /* for repairs, by the uptime */
-};
-
-/* By hash, the keys that have lost anything which some member may not have seen. See removals.h. */
-struct removals {
-    struct key_marks newer, older, taken;
-    struct vector checkpoint; /* covers the removals of `older` */
-    struct vector taken_until, unmarked;
-    bool has_taken; /* `unmarked` may not cover `taken_until` */
 };
 
 /* What a mutator is about to destroy, kept for the record that follows. */
@@ -93,17 +88,14 @@ struct large_sweep {
 };
 
 /* What the WAL has been told of passes of compaction (compaction/passes.h). */
-#define PASSES_KEPT 8
 struct logged_passes {
     uint64_t logged_bytes; /* of this start's records, and of the metadata that they made and passes freed */
     uint64_t span_start;   /* that number at the last record of a pass */
     struct buffer record;  /* of the pass under way; empty: it gets none */
-    uint32_t ripe_generation;          /* when that pass began */
-    uint64_t side_bytes;               /* the same */
-    int64_t stable_ms;                 /* the same: the clock of `stability` */
-    int64_t expired_ms;                /* of the last record, also in a replay */
-    int64_t everywhere_ms;             /* when that was determined */
-    uint32_t generations[PASSES_KEPT]; /* at the last records of this start, the newest first; 0: none */
+    uint64_t side_bytes;   /* when that pass began */
+    int64_t stable_ms;     /* the same: the clock of `stability` */
+    int64_t expired_ms;    /* of the last record, also in a replay */
+    int64_t everywhere_ms; /* when that was determined */
 };
 
 /* The last conflicts of a partition, for DEBUG WHY. */
@@ -119,8 +111,6 @@ struct conflict_history {
 /* What has happened since the last pass of compaction began. */
 struct sweep_causes {
     uint64_t stability_digest; /* as of then */
-    uint32_t ripe_generation;  /* the same */
-    uint32_t noted_generation; /* of the newest note that has to ripen */
     int64_t next_expiry_ms;    /* in the side table */
     uint64_t hints;            /* writes and reports, which by themselves rarely free anything */
     bool is_forced;
@@ -173,11 +163,7 @@ struct crdt {
     /* compaction */
     uint64_t members;
     struct stability stability;
-    /* A note is ripe when everything is stable that had been seen when it was written. The notes of a
-     * generation become ripe together, when `checkpoint` is stable. */
-    uint32_t generation, ripe_generation;
-    struct vector checkpoint;
-    uint64_t heard; /* the members that have reported in this generation */
+    struct vector checkpoint; /* for `unsettlings`; in a replay, what the last pass could rely on */
     struct crdt_cursor sweep;
     struct large_sweep large;
     struct sweep_causes causes;
@@ -213,14 +199,14 @@ struct crdt {
     /* eviction */
     struct missing missing;
     struct doubt doubt;
-    struct removals removals;
+    struct queue queue;
     struct bitmap256 lost_dbs; /* have keys with void metadata that `deferred` had no memory for */
-    uint32_t missing_epoch;    /* what a note of an earlier one says is missing is not */
     /* the operation under way */
     struct vector key_behind, key_missing, known, their_known, their_behind;
     struct missing their_missing;
     uint64_t their_forgotten;
     bool has_counted_slice;  /* as a conflict, of the key that a repair joins in slices */
+    bool source_has_queue;   /* it does not run 0.5.0 */
     bool keeps_evicted;      /* crdt_repair_keep_evicted() */
     bool shares_with_source; /* crdt_repair_share_evictions() */
     bool keeps_unused;       /* ... and its `are_needless` */
@@ -243,7 +229,6 @@ enum side_tier { TIER_FINISHED, TIER_UNFINISHED, TIER_REMAINS, SIDE_TIERS };
 
 /* The side table's note on a key. */
 struct key_note {
-    uint32_t generation;               /* in which the key was emptied or evicted */
     uint32_t cells[SIDE_TIERS];        /* in the side table, apart from the string's */
     uint32_t taken;                    /* of the remains: those with a TAKEN */
     uint32_t removed;                  /* values (removed.h) */
@@ -251,9 +236,7 @@ struct key_note {
     uint64_t text_tip; /* the string's newest entry, if it is there, shows, and has no sums; else 0 */
     /* A digest of the stability under which compaction left that cell as it is; or 0. */
     uint32_t text_stability;
-    bool is_emptied;    /* by a removal, not by eviction */
-    bool is_behind;     /* it is known only up to crdt->key_behind */
-    bool is_missing;    /* crdt->key_missing covers what was evicted of it */
+    bool is_behind;     /* it has a gap: it is whole only up to crdt->key_behind */
     bool has_text_work; /* compaction has work in the string's cell */
     bool has_edit_index;
     bool owes_replay; /* until the run ends, the string lacks edits of its cell (edits.c) */
@@ -277,6 +260,7 @@ struct open_key {
     struct entry found;
     struct expiry expiry;
     struct key_note note;
+    struct queued_key queued;
     bool has_note;      /* in the side table, as it is stored */
     bool store_leads;   /* a mutator has changed the value, or is about to: only metadata is written */
     bool failed;        /* for lack of memory */
@@ -411,14 +395,12 @@ static inline void crdt_count_cell(struct crdt *crdt)
 {
     if (UNLIKELY(++crdt->cells_counted >= LIMIT(pause_cells)) && crdt->is_applying) crdt_offer_pause(crdt);
 }
-void crdt_trim(struct crdt *crdt); /* gives back large scratch buffers */
-/* Drops it, if all members have seen it. Compaction, which records that, does not wait for silent ones. */
-void crdt_forget_expiry(struct crdt *crdt, struct expiry *expiry);
+void crdt_trim(struct crdt *crdt);                                 /* gives back large scratch buffers */
+void crdt_forget_expiry(struct crdt *crdt, struct expiry *expiry); /* if all members have seen it */
 
 /* ---- durable.c: what goes to the WAL ---- */
 void durable_log(struct crdt *crdt, enum dotted_op op, struct slice head, struct slice body);
 void durable_log_peer_change(struct crdt *crdt); /* crdt->unlogged, before `seen` covers it */
-void durable_log_miss(const struct open_key *k); /* one that has no dot */
 void durable_log_eviction(const struct open_key *k);
 bool durable_is_small(const struct open_key *k);       /* it shows a short string, or nothing */
 bool durable_log_compaction(const struct open_key *k); /* after key_close(). False: it would not say enough */
@@ -436,7 +418,8 @@ enum remark {
     REMARK_FOLD,
     REMARK_PLACEHOLDER,
     REMARK_FLUSH,
-    REMARK_CONFIRMED
+    REMARK_CONFIRMED,
+    REMARK_QUEUED
 };
 void durable_log_remark(struct crdt *crdt, enum remark remark, uint8_t db, struct slice body);
 /* False: no memory. */
@@ -508,9 +491,11 @@ void key_open_entry(struct open_key *k, struct crdt *crdt, struct entry *entry);
 void key_mute_if_hidden(const struct open_key *k);
 /* Brings the value, the key's metadata and its note in line with the cells. Needed after any change. */
 void key_close(struct open_key *k);
-bool key_is_fresh(const struct item *item);     /* it has no metadata yet */
-bool key_has_own_cell(const struct item *item); /* in its metadata */
-bool key_has_entries(const struct open_key *k); /* a removed value is taken to have some */
+bool key_is_fresh(const struct item *item);        /* it has no metadata yet */
+bool key_has_own_cell(const struct item *item);    /* in its metadata */
+uint64_t key_only_write(const struct open_key *k); /* the dot of a string of one write; otherwise 0 */
+bool key_has_entries(const struct open_key *k);    /* a removed value is taken to have some */
+bool key_is_gone(const struct open_key *k); /* at most remains are left, so the queue has its expiry time */
 static inline void key_name_cell(const struct open_key *k, enum item_type type, struct slice name)
 {
     if (UNLIKELY(k->names_cells) && !is_own_cell(type, name))
@@ -704,7 +689,7 @@ struct expiry capture_cleared_expiry(struct crdt *crdt, struct expiry old, uint6
 /* ---- capture_value.c, capture_list.c ---- */
 void capture_value(struct open_key *k, const struct record *record);
 /* May this node add to the run of increments whose first and last have these dots? */
-bool capture_may_continue(const struct crdt *crdt, uint64_t run, uint64_t dot);
+bool capture_may_continue(const struct open_key *k, uint64_t run, uint64_t dot);
 void capture_list(struct open_key *k, const struct record *record);
 void capture_list_element(struct open_key *k, uint32_t index,
                           const struct position *position); /* a new one */
@@ -747,7 +732,7 @@ static inline struct expiry key_later_expiry(const struct open_key *k, struct ex
     expiry_join(k->crdt->origins, &later, theirs);
     return later;
 }
-bool evicted_is_allowed(const struct open_key *k); /* by this node's policy */
+bool evicted_is_allowed(const struct open_key *k); /* by this node's policy, also in a replay */
 void evicted_note_cell(struct open_key *k, const struct cell *cell);
 void evicted_note_expiry(struct open_key *k, struct expiry expiry);
 void evicted_note_miss(struct open_key *k, struct expiry expiry);        /* of a change that is dropped */
@@ -760,9 +745,9 @@ void evicted_note_all(struct crdt *crdt,
                       uint8_t db); /* anything that was seen or is coming in may be missing */
 /* The vector up to which the key is known here. */
 const struct vector *evicted_key_vector(const struct open_key *k);
-/* After a join: the key is known up to `known`, and the partition up to `seen`. */
-void evicted_settle(struct open_key *k, const struct vector *known, const struct vector *seen,
-                    bool is_suspect);
+/* After a join of a key that was not whole: it has all changes up to `known`. A cache evicts it if that
+ * leaves a gap. `keeps_gap`: it had one, and has been joined with nothing whole. */
+void evicted_settle(struct open_key *k, const struct vector *known, bool keeps_gap);
 bool evicted_covers_any(struct crdt *crdt, const struct vector *vector, struct slice named_cells);
 bool evicted_covers_any_held(struct open_key *k, const struct vector *vector);
 /* Was a key with this expiry time last written whole and without a TTL, as by SET? Then PERSIST was not. */
@@ -778,17 +763,22 @@ struct summary {
     struct bitmap256 dbs;
     bool is_any_key_missing, has_persisted_missing;
     uint64_t forgotten;
-    bool has_marks; /* and with them these two (removals.h) */
-    struct slice unmarked, marks;
+    struct slice floor, records; /* of the queue; only a snapshot has records here */
+    struct slice for_old[2];     /* vectors that only 0.5.0 uses */
+    bool has_queue;              /* otherwise it is from 0.5.0 */
 };
 void summary_write(const struct vector *seen, const struct missing *missing, uint64_t forgotten,
                    struct buffer *out);
+/* `records` are strings. With them, 0.5.0 is told that any missing write may be of any absent key. */
+void summary_export(const struct crdt *crdt, const struct slice *records, struct buffer *out);
 void summary_read(struct reader *reader, struct summary *summary);
 
 enum { KEY_HAS_ENTRIES = 1, KEY_EMPTIED = 2, KEY_BEHIND = 4, KEY_MISSING = 8 };
 enum { KEY_PART = 16, KEY_FIRST = 32, KEY_LAST = 64 }; /* parts.h */
 /* The slices of a repair's join (repair/large_key.h) are parts with this flag, up to one with KEY_LAST. */
 enum { KEY_UNFINISHED = KEY_FIRST };
+/* A record of the queue, and whether it has evicted or missed writes. */
+enum { KEY_QUEUED = 128, KEY_EVICTED = KEY_FIRST };
 struct key_message {
     uint8_t db, flags;
     struct slice key, behind, missing, cells;
@@ -796,33 +786,21 @@ struct key_message {
 };
 void key_message_read(struct reader *reader, struct key_message *message);
 struct key_message key_message_of(struct slice bytes); /* which are valid */
-void key_message_write_head(struct open_key *k, unsigned flags, bool is_for_peer, struct buffer *out);
+uint8_t *key_message_flags(char *bytes, size_t len);
+uint64_t key_message_deletion(const struct key_message *record); /* or 0 */
+void key_message_write_head(struct open_key *k, unsigned flags, struct buffer *out);
 /* Corrects the flags of the message from `start` on, once its cells are known. */
 void key_message_finish(struct buffer *out, size_t start, bool is_whole, bool has_entries);
 bool repair_may_log_compaction(const struct open_key *k);
 void repair_lose_key(struct crdt *crdt, uint8_t db, struct slice key); /* for lack of memory */
 
 /* ---- notices.c ---- */
-struct eviction_news {
-    bool is_shared, has_removals;
-    uint64_t rank;
-};
-struct eviction_news notices_before_eviction(const struct open_key *k);
-void notices_after_eviction(struct open_key *k, struct eviction_news news);
+uint64_t notices_before_eviction(const struct open_key *k); /* returns the key's rank, or NOTICE_NONE */
+#define NOTICE_NONE UINT64_MAX
+void notices_after_eviction(struct open_key *k, uint64_t rank);
 bool notices_invalidate(struct crdt *crdt, struct entry *absent); /* store_peers.invalidates */
-/* Whether an absent key without a note is exported with a vector too. A receiver that has seen that one may
- * keep the key, although it lacks other changes of the partition. */
-bool notices_vouch_for_absent(const struct open_key *k);
-/* In place of crdt->key_missing. Between operations only. */
-const struct vector *notices_exported_missing(const struct open_key *k);
-/* What a repair does with a key that one side may have evicted. */
-enum settlement {
-    SETTLE_BY_JOIN,
-    SETTLE_KEEP,    /* it stays as it is */
-    SETTLE_EVICT,   /* it has been evicted here too */
-    SETTLE_RESTORE, /* the source's version lacks nothing that this node has seen */
-};
-enum settlement notices_settle(struct crdt *crdt, const struct key_message *theirs);
+/* In a repair. True: a partner has evicted the key, and so has this node now. */
+bool notices_follow_source(struct crdt *crdt, const struct key_message *theirs);
 
 /* ---- check.c ---- */
 bool check_is_score(struct slice value);
@@ -851,8 +829,10 @@ bool expire_may_drop_fields(const struct open_key *k); /* not if that could let 
 /* Does the cell stay out of its hash, because it has expired? */
 bool expire_hides_field(struct open_key *k, enum item_type type, struct slice name, const struct cell *cell);
 void expire_hide_or_revive(struct open_key *k); /* after a join, for a key that clients did not see */
-bool expire_free_key(struct open_key *k);       /* false: it has not expired, or may have been extended */
-void expire_free_fields(struct open_key *k);    /* the same for a replay, which leaves fields in their hash */
+bool expire_is_final(struct open_key *k);       /* it has expired, and no member can have extended that */
+bool expire_free_field(struct open_key *k, struct cell *cell); /* likewise; true: the cell has changed */
+bool expire_free_key(struct open_key *k);    /* false: it has not expired, or may have been extended */
+void expire_free_fields(struct open_key *k); /* the same for a replay, which leaves fields in their hash */
 void expire_due(struct crdt *crdt, const struct entry *entry); /* store_peers.frees_due */
 
 /* ---- stream/stream.c ---- */

@@ -6,17 +6,16 @@
  *     a dot                                 a string of one write, whose expiry time has the same dot
  *     | flags | expiry time | own cell |    anything else
  *
- * The expiry time is in the note only while there is no item. A change that only removes elements keeps the
+ * Without an item, the expiry time is in the note, or else in the queue. A change that only removes elements keeps the
  * length of the metadata, so the item does not move under a mutator that still reads it. */
 #include "crdt/partition/large/removed.h"
 
+#include "crdt/partition/queue/queue.h"
 #include "crdt/partition/types/nested.h"
 #include "store/mutate/mutate.h"
 
 enum {
-    NOTE_EMPTIED = 1,
     NOTE_BEHIND = 2,
-    NOTE_MISSING = 4,
     NOTE_STALE = 8,
     NOTE_TIP = 16,
     NOTE_TEXT_WORK = 32,
@@ -52,13 +51,11 @@ static void read_note(struct open_key *k)
     uint8_t flags = read_byte(&reader);
     struct expiry expiry = expiry_read(&reader, NULL);
     if (expiry.dot) k->expiry = expiry;
-    note->is_emptied = flags & NOTE_EMPTIED;
     note->is_behind = flags & NOTE_BEHIND;
     note->is_stale = flags & NOTE_STALE;
     note->has_text_work = flags & NOTE_TEXT_WORK;
     note->has_edit_index = flags & NOTE_EDIT_INDEX;
     k->is_unsettled = flags & NOTE_UNSETTLED;
-    note->generation = (uint32_t)read_varint(&reader);
     for (int tier = 0; tier < SIDE_TIERS; tier++) note->cells[tier] = (uint32_t)read_varint(&reader);
     if (note->cells[TIER_REMAINS]) note->taken = (uint32_t)read_varint(&reader);
     const uint64_t removed = read_varint(&reader);
@@ -72,19 +69,14 @@ static void read_note(struct open_key *k)
         note->owes_replay = word & 1;
     }
     if (note->is_behind) vector_read(&crdt->key_behind, read_string(&reader));
-    if (flags & NOTE_MISSING) {
-        note->is_missing = read_varint(&reader) == crdt->missing_epoch;
-        vector_read(&crdt->key_missing, read_string(&reader));
-    }
     CHECK(!reader.failed);
 }
 
 static bool needs_note(const struct open_key *k)
 {
     const struct key_note *note = &k->note;
-    return key_has_side_cells(k) || note->is_due || note->entries[ITEM_STRING] || note->is_emptied ||
-           note->is_behind || note->is_missing || note->is_stale || (!k->entry->item && k->expiry.dot) ||
-           nested_has_losers(k);
+    return key_has_side_cells(k) || note->is_due || note->entries[ITEM_STRING] || note->is_behind ||
+           note->is_stale || nested_has_losers(k);
 }
 
 /* Not so a key whose state merely does not fit its metadata: a counter of many nodes, a stream's groups. */
@@ -92,7 +84,7 @@ static bool has_work_left(const struct open_key *k)
 {
     const struct key_note *note = &k->note;
     if (note->cells[TIER_UNFINISHED] || note->cells[TIER_REMAINS] || note->removed || note->is_due ||
-        note->has_text_work || note->is_emptied || note->is_missing || note->is_stale)
+        note->has_text_work || note->is_stale || (note->is_behind && evicted_is_allowed(k)))
         return true;
     if (!k->entry->item) return note->is_behind || k->expiry.dot;
     return cells_has_other_types(k, item_type(k->entry->item)) || nested_has_losers(k);
@@ -110,9 +102,7 @@ static void set_unsettled(struct open_key *k, bool is_unsettled)
 
 static void note_causes(const struct open_key *k)
 {
-    struct sweep_causes *causes = &k->crdt->causes;
-    causes->hints += !k->is_unchanged;
-    if (k->note.generation > causes->noted_generation) causes->noted_generation = k->note.generation;
+    k->crdt->causes.hints += !k->is_unchanged;
     if (!k->entry->item) compact_note_expiry(k->crdt, k->expiry);
 }
 
@@ -122,12 +112,10 @@ static bool write_note(struct open_key *k, bool is_unsettled)
     const struct key_note *note = &k->note;
     struct buffer *out = &crdt->encoded;
     buffer_clear(out);
-    write_byte(out, (note->is_emptied ? NOTE_EMPTIED : 0) | (note->is_behind ? NOTE_BEHIND : 0) |
-                        (note->is_missing ? NOTE_MISSING : 0) | (note->is_stale ? NOTE_STALE : 0) |
+    write_byte(out, (note->is_behind ? NOTE_BEHIND : 0) | (note->is_stale ? NOTE_STALE : 0) |
                         (note->text_tip ? NOTE_TIP : 0) | (note->has_text_work ? NOTE_TEXT_WORK : 0) |
                         (is_unsettled ? NOTE_UNSETTLED : 0) | (note->has_edit_index ? NOTE_EDIT_INDEX : 0));
     expiry_write(k->entry->item ? EXPIRY_UNSET : k->expiry, NULL, out);
-    write_varint(out, note->generation);
     for (int tier = 0; tier < SIDE_TIERS; tier++) write_varint(out, note->cells[tier]);
     if (note->cells[TIER_REMAINS]) write_varint(out, note->taken);
     write_varint(out, (uint64_t)note->removed << 1 | note->is_due);
@@ -137,10 +125,6 @@ static bool write_note(struct open_key *k, bool is_unsettled)
         write_varint(out, (uint64_t)note->text_stability << 1 | note->owes_replay);
     }
     if (note->is_behind) vector_write_string(&crdt->key_behind, out);
-    if (note->is_missing) {
-        write_varint(out, crdt->missing_epoch);
-        vector_write_string(&crdt->key_missing, out);
-    }
     return !out->failed && side_set(crdt, SIDE_NOTE, &k->key, buffer_contents(out));
 }
 
@@ -152,6 +136,13 @@ static bool write_note(struct open_key *k, bool is_unsettled)
 static bool is_one_write(const struct open_key *k)
 {
     return k->own_len == 1 + sizeof(uint64_t) && k->own[0] == OWN_PLAIN_TAG;
+}
+
+uint64_t key_only_write(const struct open_key *k)
+{
+    uint64_t dot = 0;
+    if (key_shows(k, ITEM_STRING) && !k->has_note && is_one_write(k)) memcpy(&dot, k->own + 1, sizeof dot);
+    return dot;
 }
 
 /* True: the side table has to be asked for a note. */
@@ -204,6 +195,7 @@ static void begin(struct open_key *k, struct crdt *crdt, struct entry *entry, bo
     k->crdt = crdt;
     k->entry = entry;
     k->key = entry->key;
+    if (store_leads && entry->item) k->key.name = item_key(entry->item); /* the entry's may have moved */
     k->expiry = EXPIRY_UNSET;
     k->note = (struct key_note){0};
     k->has_note = k->failed = k->is_new = k->skips_cell = k->is_unchanged = false;
@@ -220,6 +212,7 @@ static void begin(struct open_key *k, struct crdt *crdt, struct entry *entry, bo
     k->removal = NULL;
     k->had_item = entry->item != NULL;
     if (!entry->item || read_meta(k)) read_note(k);
+    queue_load(k);
     k->names_cells =
         UNLIKELY(crdt->cell_followers) && !k->note.is_behind && !k->note.is_stale && key_goes_in_parts(k);
 }
@@ -235,7 +228,6 @@ void key_open(struct open_key *k, struct crdt *crdt, uint8_t db, struct slice na
 void key_open_entry(struct open_key *k, struct crdt *crdt, struct entry *entry)
 {
     begin(k, crdt, entry, true);
-    if (entry->item) k->key.name = item_key(entry->item); /* the entry's may be of an item that has moved */
 }
 
 void key_mute_if_hidden(const struct open_key *k)
@@ -250,9 +242,16 @@ bool key_has_entries(const struct open_key *k)
     return has_any;
 }
 
+bool key_is_gone(const struct open_key *k)
+{
+    bool has_any = k->entry->item || k->note.is_behind;
+    for (int type = 0; type < ITEM_TYPE_COUNT; type++) has_any |= k->note.entries[type] > 0;
+    return !has_any;
+}
+
 bool key_is_absent(const struct open_key *k)
 {
-    return !key_has_entries(k) && !k->note.is_emptied && !k->note.is_behind;
+    return !key_has_entries(k) && !k->queued.is_emptied && !k->note.is_behind;
 }
 
 void key_detach(struct open_key *k)
@@ -272,7 +271,8 @@ void key_drop(struct open_key *k)
     if (k->entry->item) mutate_key_delete(k->entry, k->reason);
     if (note->entries[ITEM_STRING] || key_has_side_cells(k)) side_remove_key(k->crdt, &k->key);
     if (note->removed) removed_drop_key(k);
-    *note = (struct key_note){.generation = note->generation, .is_missing = note->is_missing};
+    *note = (struct key_note){0};
+    k->queued.is_emptied = false;
     k->expiry = EXPIRY_UNSET;
     k->own_len = 0;
 }
@@ -281,7 +281,7 @@ void key_drop(struct open_key *k)
 
 static void show(struct open_key *k)
 {
-    if (UNLIKELY(k->note.entries[ITEM_STRING]) && !k->is_incomplete) nested_drop_deleted(k);
+    if (UNLIKELY(k->queued.deleted) && !k->is_incomplete) nested_drop_deleted(k);
     if (k->changed_types && !k->is_incomplete) cells_refresh(k);
     if (!k->is_incomplete) cells_choose_type(k);
     if (k->failed || !k->entry->item || item_deadline(k->entry->item) == k->expiry.at_ms) return;
@@ -331,6 +331,8 @@ void key_close(struct open_key *k)
     if (!k->store_leads && !k->failed) show(k);
     k->failed = k->failed || !store(k);
     if (k->store_leads && k->entry->item) k->key.name = item_key(k->entry->item);
+    k->queued.is_emptied &= !k->failed && !key_has_entries(k);
+    queue_store(k);
     if (k->failed) give_up(k);
     if (UNLIKELY(k->was_hidden || k->arrives) && !k->store_leads) expire_hide_or_revive(k);
     k->crdt->partition->env->is_muted = false;

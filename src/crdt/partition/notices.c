@@ -2,7 +2,7 @@
 #include "crdt/partition/notices.h"
 
 #include "base/mutant.h"
-#include "crdt/partition/removals.h"
+#include "crdt/partition/queue/queue.h"
 #include "store/evict.h"
 #include "store/usage.h"
 
@@ -30,26 +30,22 @@ static void post(struct open_key *k, enum notice_kind kind, uint64_t rank, const
                            (struct slice){out->begin + len, buffer_len(out) - len});
 }
 
-struct eviction_news notices_before_eviction(const struct open_key *k)
+uint64_t notices_before_eviction(const struct open_key *k)
 {
-    struct crdt *crdt = k->crdt;
-    struct store_env *env = crdt->partition->env;
+    struct store_env *env = k->crdt->partition->env;
     const struct item *item = k->entry->item;
-    if (!is_sharing(crdt) || (item && item_is_hidden(item))) return (struct eviction_news){0};
+    if (!is_sharing(k->crdt) || (item && item_is_hidden(item))) return NOTICE_NONE;
     const bool is_victim = item && k->store_leads;
     const uint64_t rank = is_victim ? evict_rank(item, env) : evict_usual_rank(env);
     if (is_victim) evict_note_victim(env, rank);
-    if (is_victim) removals_narrow(crdt);
-    return (struct eviction_news){
-        .is_shared = true, .has_removals = removals_are_marked(crdt, &k->key), .rank = rank};
+    return rank - (rank == NOTICE_NONE);
 }
 
-void notices_after_eviction(struct open_key *k, struct eviction_news news)
+void notices_after_eviction(struct open_key *k, uint64_t rank)
 {
-    struct crdt *crdt = k->crdt;
-    if (!news.is_shared || !k->note.is_missing) return;
-    if (crdt->follows_notice || MUTANT(eviction_stays_local)) return;
-    post(k, news.has_removals ? NOTICE_DROPPED : NOTICE_EVICTED, news.rank, &crdt->key_missing);
+    if (rank == NOTICE_NONE || !k->queued.is_missing || !k->queued.has_dots) return;
+    if (k->crdt->follows_notice || MUTANT(eviction_stays_local)) return;
+    post(k, NOTICE_EVICTED, rank, &k->crdt->key_missing);
 }
 
 bool notices_invalidate(struct crdt *crdt, struct entry *absent)
@@ -60,10 +56,12 @@ bool notices_invalidate(struct crdt *crdt, struct entry *absent)
     key_open(&k, crdt, absent->key.db, absent->key.name); /* it may be here, expired */
     crdt_leave(crdt, before);
     if (!key_is_absent(&k)) return false;
-    removals_narrow(crdt); /* a miss may have no dot, and then no vector covers it */
-    removals_mark(crdt, &k.key);
-    const bool gets_dot = atomic_load_explicit(&crdt->node->all_members_evict, memory_order_relaxed);
-    if (!gets_dot && crdt->away && removals_are_exported(crdt)) durable_log_miss(&k);
+    const bool gets_dot =
+        crdt->away || atomic_load_explicit(&crdt->node->all_members_evict, memory_order_relaxed);
+    if (!gets_dot) { /* no copy is whole then that lacks anything of the partition */
+        queue_note_vector(&k, &crdt->seen);
+        queue_store(&k);
+    }
     post(&k, NOTICE_INVALIDATED, 0, &crdt->seen);
     return gets_dot;
 }
@@ -135,91 +133,33 @@ bool crdt_take_notice(struct crdt *crdt, const struct eviction_notice *notice, s
 
 void crdt_repair_share_evictions(struct crdt *crdt, bool are_needless)
 {
-    removals_narrow(crdt);
     crdt->shares_with_source = true;
     crdt->keeps_unused = are_needless;
     crdt->keeps_evicted = false;
 }
 
-bool notices_vouch_for_absent(const struct open_key *k)
-{
-    struct crdt *crdt = k->crdt;
-    if (!is_sharing(crdt) || !atomic_load_explicit(&crdt->node->all_members_evict, memory_order_relaxed) ||
-        !key_is_absent(k) || !evicted_any(&crdt->missing, k->key.db))
-        return false;
-    removals_narrow(crdt);
-    return !removals_are_marked(crdt, &k->key);
-}
-
-const struct vector *notices_exported_missing(const struct open_key *k)
-{
-    struct crdt *crdt = k->crdt;
-    if (!k->note.is_missing)
-        return removals_cover(crdt, &k->key, &(struct vector){0}); /* the summary has its entries */
-    /* Also without partners: the receiver may count this node as one by the time that it joins the key. */
-    removals_narrow(crdt);
-    return removals_are_marked(crdt, &k->key) ? &crdt->seen
-                                              : removals_cover(crdt, &k->key, &crdt->key_missing);
-}
-
-/* Whether this node has seen all that the source has evicted of the key, which is in crdt->known, and all
- * that it has removed from it. Only a partner's vector for the key is sure to cover the removals. Otherwise
- * they follow from the marks in the source's summary, which crdt_repair_begin() has merged. */
-static bool is_current(const struct open_key *k, const struct key_message *theirs)
-{
-    struct crdt *crdt = k->crdt;
-    const bool covers_removals = crdt->shares_with_source && theirs->flags & KEY_MISSING;
-    return vector_dominates(&crdt->seen,
-                            covers_removals ? &crdt->known : removals_cover(crdt, &k->key, &crdt->known));
-}
-
-/* The source lacks a key that is here. */
-static enum settlement settle_held(struct open_key *k, const struct key_message *theirs)
+/* If this node's copy is not whole, the join evicts it. */
+static bool is_unused_copy(struct open_key *k, const struct key_message *theirs)
 {
     struct crdt *crdt = k->crdt;
     vector_read(&crdt->known, theirs->missing);
     vector_merge(&crdt->known, &crdt->their_missing.settled);
-    if (!may_evict(k) || !evicted_any(&crdt->their_missing, k->key.db) || !concerns(&crdt->known, k->expiry))
-        return SETTLE_BY_JOIN;
-    if (!is_current(k, theirs)) return SETTLE_BY_JOIN;
-    if (crdt->shares_with_source) return keeps(k, 0, crdt->keeps_unused) ? SETTLE_KEEP : SETTLE_EVICT;
-    return k->note.is_behind ? SETTLE_BY_JOIN : SETTLE_KEEP;
+    return may_evict(k) && concerns(&crdt->known, k->expiry) &&
+           vector_covers_all(&crdt->seen, theirs->missing) &&
+           vector_dominates(&crdt->seen, &crdt->queue.floor) && !keeps(k, 0, crdt->keeps_unused);
 }
 
-/* The source has a key that is absent here. */
-static enum settlement settle_absent(struct open_key *k, const struct key_message *theirs)
-{
-    struct crdt *crdt = k->crdt;
-    vector_copy(&crdt->known, &crdt->missing.settled);
-    if (k->note.is_missing) vector_merge(&crdt->known, &crdt->key_missing);
-    const bool was_evicted = evicted_any(&crdt->missing, k->key.db) && concerns(&crdt->known, theirs->expiry);
-    return was_evicted && !removals_are_marked(crdt, &k->key) &&
-                   vector_dominates(&crdt->their_seen, removals_cover(crdt, &k->key, &crdt->known))
-               ? SETTLE_RESTORE
-               : SETTLE_BY_JOIN;
-}
-
-/* Whether the join could drop a key that the source has evicted, because of unseen changes to other keys. */
-static bool join_may_drop(const struct crdt *crdt, const struct key_message *theirs)
-{
-    return !(theirs->flags & KEY_HAS_ENTRIES) && evicted_any(&crdt->their_missing, theirs->db) &&
-           !vector_dominates(&crdt->seen, &crdt->their_seen);
-}
-
-enum settlement notices_settle(struct crdt *crdt, const struct key_message *theirs)
+bool notices_follow_source(struct crdt *crdt, const struct key_message *theirs)
 {
     struct open_key k;
-    enum settlement settlement = SETTLE_BY_JOIN;
-    if (LIKELY(!crdt->shares_with_source && !join_may_drop(crdt, theirs))) return settlement;
-    if (theirs->flags & (KEY_BEHIND | KEY_EMPTIED | KEY_PART) || !crdt_reserve(crdt)) return settlement;
+    if (LIKELY(!crdt->shares_with_source) || !evicted_any(&crdt->their_missing, theirs->db) ||
+        theirs->flags & (KEY_HAS_ENTRIES | KEY_BEHIND | KEY_EMPTIED | KEY_PART) || !crdt_reserve(crdt))
+        return false;
     const struct applying before = crdt_enter(crdt);
     key_open(&k, crdt, theirs->db, theirs->key);
-    if (!(theirs->flags & KEY_HAS_ENTRIES))
-        settlement = settle_held(&k, theirs);
-    else if (key_is_absent(&k))
-        settlement = settle_absent(&k, theirs);
+    const bool evicts = is_unused_copy(&k, theirs);
     crdt_leave(crdt, before);
-    if (settlement == SETTLE_EVICT) evict_entry(k.entry);
-    crdt->has_lost_key |= settlement == SETTLE_EVICT;
-    return settlement;
+    if (evicts) evict_entry(k.entry);
+    crdt->has_lost_key |= evicts;
+    return evicts;
 }

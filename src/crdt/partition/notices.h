@@ -5,18 +5,13 @@
  *
  *     EVICTED      ─▶ the peer evicts it too, or answers KEPT if its clients use the key or both have room
  *     KEPT         ─▶ a peer that lacks the key asks for a repair, which brings it back
- *     DROPPED      ─▶ the peer evicts it too. The key has lost something, so a repair could not bring it back
+ *     DROPPED      ─▶ the peer evicts it too. Only 0.5.0 sends it
  *     INVALIDATED  ─▶ the same for every node that evicts: a command has missed the key
  *
  * A notice comes with a vector, and concerns the key only if that covers the dot of its last replacement or
  * TTL. So it spares a value that was written anew meanwhile.
  *
- * A notice is only advice. Whether a kept key is current is decided by the repair.
- *
- * A repair usually drops a key that one side has evicted, since that side may have changed it first. It keeps
- * or restores the key if the other side has seen all that was evicted of it. For that, the vector of an
- * evicted key must also cover its removed elements (removals.h). Of a marked key, a repair is told that all
- * of the partition's vector is missing.
+ * A notice is only advice. Whether a kept key is whole is decided by the repair (evicted.c).
  *
  *     notice   enum notice_kind u8 | database u8 | policy u8 | rank | key
  *

@@ -3,7 +3,7 @@
 
 #include "base/mutant.h"
 #include "crdt/partition/doubt/freed.h"
-#include "crdt/partition/removals.h"
+#include "crdt/partition/queue/queue.h"
 #include "crdt/partition/observe.h"
 #include "crdt/partition/large/removed.h"
 #include "store/mutate/mutate.h"
@@ -17,24 +17,16 @@ static bool covers_any_of(struct crdt *crdt, const struct vector *vector, const 
     return evicted_covers_any(crdt, vector, change->more);
 }
 
-/* An absent key says nothing where eviction may be the reason. */
-static void find_known(struct open_key *k, const struct change *change, const struct vector *their_seen)
+/* Of an absent key: may it have entries that the change has not seen, or that the change repeats? */
+static bool may_lack_entries(struct open_key *k, const struct change *change, const struct vector *their_seen)
 {
     struct crdt *crdt = k->crdt;
-    if (key_is_absent(k)) {
-        vector_copy(&crdt->known, &crdt->missing.settled);
-        if (k->note.is_missing) vector_merge(&crdt->known, &crdt->key_missing);
-        bool has_unseen = evicted_may_be_unseen(&crdt->missing, key_later_expiry(k, change->expiry)) &&
-                          !vector_dominates(their_seen, &crdt->known);
-        if (has_unseen || covers_any_of(crdt, &crdt->known, change)) {
-            vector_clear(&crdt->known);
-            return;
-        }
-    }
-    vector_copy(&crdt->known, evicted_key_vector(k));
+    vector_copy(&crdt->known, &crdt->missing.settled);
+    if (k->queued.has_dots) vector_merge(&crdt->known, &crdt->key_missing);
+    return !vector_dominates(their_seen, &crdt->known) || covers_any_of(crdt, &crdt->known, change);
 }
 
-/* A change to a part of a key that is not whole here. */
+/* A change to a part of a key that may have been evicted. */
 static void miss(struct open_key *k, const struct change *change)
 {
     struct named_cell named;
@@ -46,16 +38,8 @@ static void miss(struct open_key *k, const struct change *change)
         cell_decode(&cell, named.bytes, NULL);
         evicted_note_cell(k, &cell);
     }
-    if (!k->note.is_missing || !vector_covers(&k->crdt->key_missing, change->dot))
-        removals_mark(k->crdt, &k->key);
-    if (evicted_is_allowed(k) || key_is_absent(k)) evicted_drop_key(k);
-}
-
-static void note_emptied(struct open_key *k)
-{
-    k->note.is_emptied = !key_has_entries(k);
-    if (k->note.is_emptied) k->note.generation = k->crdt->generation;
-    if (!k->entry->item) removals_mark(k->crdt, &k->key);
+    queue_note(k, change->dot);
+    evicted_drop_key(k);
 }
 
 static void join(struct open_key *k, const struct vector *known, const struct change *change,
@@ -63,14 +47,7 @@ static void join(struct open_key *k, const struct vector *known, const struct ch
 {
     change_join(k, known, change, their_seen, NULL);
     if (k->changed_types) cells_refresh(k);
-    note_emptied(k);
-}
-
-/* A key that is behind can take a change that had seen no more than the key has. A value that is written anew
- * comes that way: its first change only removes the old one. */
-static bool has_all_causes(const struct open_key *k, const struct vector *their_seen)
-{
-    return k->note.is_behind && vector_dominates(&k->crdt->key_behind, their_seen);
+    queue_note_emptied(k, change->dot);
 }
 
 static bool may_have_evicted(const struct open_key *k, const struct change *change)
@@ -82,23 +59,45 @@ static bool may_have_evicted(const struct open_key *k, const struct change *chan
     return evicted_is_possible(&crdt->missing, &crdt->seen, expiry);
 }
 
+/* What a whole write had seen leaves the gap. So does a change that had seen nothing of the gap. */
+static void join_with_gap(struct open_key *k, const struct change *change, const struct vector *their_seen)
+{
+    struct vector *known = &k->crdt->known;
+    const bool keeps_gap = change->scope != CHANGE_KEY;
+    vector_copy(known, k->note.is_behind ? &k->crdt->key_behind : &(struct vector){0});
+    join(k, known, change, their_seen);
+    if (change->scope == CHANGE_KEY || vector_dominates(known, their_seen)) {
+        vector_merge(known, their_seen);
+        vector_add(known, change->dot);
+    }
+    queue_note(k, change->dot);
+    evicted_settle(k, known, keeps_gap);
+}
+
 void receive_key(struct open_key *k, const struct change *change, const struct vector *their_seen)
 {
     struct crdt *crdt = k->crdt;
     key_note_merge(k);
     if (MUTANT(evicted_key_takes_part)) evicted_forget(crdt);
-    if (UNLIKELY(key_is_freed(k)) && freed_absorb_change(k, change)) return;
-    if (LIKELY(!k->note.is_behind && !may_have_evicted(k, change))) {
-        if (!edits_apply_in_place(k, change)) join(k, &crdt->seen, change, their_seen);
-    } else if (change->scope != CHANGE_KEY && !has_all_causes(k, their_seen)) {
+    if (!vector_covers(their_seen, k->queued.deleted))
+        k->meeting.mine = (struct unseen){k->queued.deleted, CELL_TOMBSTONE, ITEM_STRING};
+    const bool is_absorbed = UNLIKELY(key_is_freed(k)) && freed_absorb_change(k, change);
+    const bool is_in_doubt = may_have_evicted(k, change);
+    /* The writer of the WAL may still have known the key to be emptied. If it missed the change, it says so. */
+    const bool spares_part = crdt->is_replaying && !queue_files_are_seen(crdt, &(struct vector){0});
+    const bool has_gap =
+        k->note.is_behind ||
+        (is_in_doubt &&
+         (change->scope == CHANGE_KEY ? may_lack_entries(k, change, their_seen) : spares_part));
+    queue_suspect(k, their_seen,
+                  (has_gap || key_is_absent(k) ? SUSPECT_LACKED_HERE : 0) | (has_gap ? SUSPECT_EVICTED : 0));
+    if (is_absorbed) return;
+    if (UNLIKELY(has_gap))
+        join_with_gap(k, change, their_seen);
+    else if (UNLIKELY(is_in_doubt) && change->scope != CHANGE_KEY)
         miss(k, change);
-    } else {
-        find_known(k, change, their_seen);
-        join(k, &crdt->known, change, their_seen);
-        vector_merge(&crdt->known, their_seen);
-        vector_add(&crdt->known, change->dot);
-        evicted_settle(k, &crdt->known, &crdt->seen, true);
-    }
+    else if (!edits_apply_in_place(k, change))
+        join(k, &crdt->seen, change, their_seen);
 }
 
 /* ---- crdt_apply ---- */
@@ -127,7 +126,6 @@ static enum crdt_result apply_to_key(struct crdt *crdt, struct change *change)
     if (result == CRDT_DONE) {
         key_mute_if_hidden(&k);
         const struct expiry old = k.expiry;
-        if (UNLIKELY(crdt->is_replaying)) removals_replay_change(crdt, &k.key, change);
         receive_key(&k, change, &crdt->their_seen);
         conflicts_of_change(&k, change, old);
         key_close(&k);
@@ -194,8 +192,6 @@ static enum crdt_result apply_short(struct crdt *crdt, struct slice bytes, struc
     short_read_own(bytes, &change);
     enum crdt_result result = admit(crdt, change.dot, seen);
     if (result != CRDT_DONE) return result;
-    if (UNLIKELY(crdt->is_replaying) && change.form == SHORT_POP)
-        removals_mark(crdt, &(struct key){.name = change.key});
     struct applying before = crdt_enter(crdt);
     bool is_applied =
         events_are_on(crdt) ? apply_short_with_events(crdt, &change) : short_apply(crdt, &change);
@@ -223,5 +219,7 @@ enum crdt_result crdt_apply(struct crdt *crdt, struct slice change, struct slice
     crdt_see(crdt, crdt->incoming);
     if (dot_time(crdt->incoming) > crdt->clock) crdt->clock = dot_time(crdt->incoming);
     crdt->has_seen_more = true;
+    if (!crdt->is_in_run) queue_sweep(crdt);
+    queue_relieve(crdt);
     return CRDT_DONE;
 }

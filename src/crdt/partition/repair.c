@@ -1,13 +1,16 @@
 /* Whole states: their export, and the repair that joins them. See crdt.h.
  *
- *     summary   | seen | missing: all, settled, in which databases, which keys | forgotten | [ marks ] |
+ *     summary   | seen | missing: all, settled, in which databases, which keys | forgotten | [ queue ] |
+ *     queue     | seen | 0 u32 | floor | settled | records ... | zeros up to a multiple of four bytes |
  *     key       | db | key | flags | expiry time | [ behind ] | [ missing ] | named cells |
- */
+ *
+ * In place of `queue`, 0.5.0 has a vector that covers any removal, and hashes of keys, none of which is 0. It
+ * reads `queue` that way, which does no harm. Its own summaries count as having their whole vector as floor. */
 #include "crdt/partition/observe.h"
 
 #include "base/mutant.h"
 #include "crdt/partition/doubt/freed.h"
-#include "crdt/partition/removals.h"
+#include "crdt/partition/queue/queue.h"
 #include "store/evict.h"
 
 /* Which keys are missing. 0.3.0 knows the first two, and takes the third for any key. */
@@ -59,15 +62,23 @@ void summary_write(const struct vector *seen, const struct missing *missing, uin
     write_varint(out, forgotten);
 }
 
-void crdt_export_summary(const struct crdt *crdt, struct buffer *out)
+void summary_export(const struct crdt *crdt, const struct slice *records, struct buffer *out)
 {
-    summary_write(&crdt->seen, &crdt->missing, crdt->forgotten, out);
+    struct missing for_old = crdt->missing;
+    if (records) for_old.settled = for_old.all;
+    summary_write(&crdt->seen, &for_old, crdt->forgotten, out);
+    vector_write_string(&crdt->seen, out);
+    const size_t start = buffer_len(out);
+    buffer_append(out, &(uint32_t){0}, sizeof(uint32_t));
+    vector_write_string(&crdt->queue.floor, out);
+    vector_write_string(&crdt->missing.settled, out);
+    if (records) buffer_append(out, records->ptr, records->len);
+    buffer_append(out, &(uint32_t){0}, (start - buffer_len(out)) % sizeof(uint32_t));
 }
 
-void crdt_export_summary_with_marks(const struct crdt *crdt, struct buffer *out)
+void crdt_export_summary(const struct crdt *crdt, struct buffer *out)
 {
-    crdt_export_summary(crdt, out);
-    if (removals_are_exported(crdt)) removals_export(crdt, out);
+    summary_export(crdt, nullptr, out);
 }
 
 void summary_read(struct reader *reader, struct summary *summary)
@@ -80,32 +91,52 @@ void summary_read(struct reader *reader, struct summary *summary)
     summary->has_persisted_missing = kind == MISSING_PERSISTED;
     summary->is_any_key_missing = kind != MISSING_VOLATILE && kind != MISSING_PERSISTED;
     summary->forgotten = read_varint(reader);
-    summary->has_marks = reader_has_more(reader);
-    summary->unmarked = summary->has_marks ? read_string(reader) : SLICE("");
-    summary->marks = read_rest(reader);
+    summary->for_old[0] = reader_has_more(reader) ? read_string(reader) : SLICE("");
+    summary->for_old[1] = summary->records = SLICE("");
+    summary->floor = summary->seen;
+    summary->has_queue = reader_has_more(reader) && slice_equal(read_bytes(reader, 4), SLICE("\0\0\0\0"));
+    if (summary->has_queue) {
+        summary->floor = read_string(reader);
+        summary->for_old[1] = summary->settled_missing;
+        summary->settled_missing = read_string(reader);
+    }
+    const struct slice rest = read_rest(reader);
+    if (summary->has_queue) summary->records = rest;
 }
 
-void key_message_write_head(struct open_key *k, unsigned flags, bool is_for_peer, struct buffer *out)
+void key_message_write_head(struct open_key *k, unsigned flags, struct buffer *out)
 {
-    struct crdt *crdt = k->crdt;
-    const bool is_missing = k->note.is_missing || (is_for_peer && notices_vouch_for_absent(k));
     write_byte(out, k->key.db);
     write_string(out, k->key.name);
-    write_byte(out, flags | (k->note.is_emptied ? KEY_EMPTIED : 0) | (k->note.is_behind ? KEY_BEHIND : 0) |
-                        (is_missing ? KEY_MISSING : 0) | (key_has_entries(k) ? KEY_HAS_ENTRIES : 0));
+    write_byte(out, flags | (k->queued.is_emptied ? KEY_EMPTIED : 0) | (k->note.is_behind ? KEY_BEHIND : 0) |
+                        (k->queued.has_dots ? KEY_MISSING : 0) | (key_has_entries(k) ? KEY_HAS_ENTRIES : 0));
     expiry_write(k->expiry, NULL, out);
-    if (k->note.is_behind) vector_write_string(&crdt->key_behind, out);
-    if (is_missing) vector_write_string(is_for_peer ? notices_exported_missing(k) : &crdt->key_missing, out);
+    if (k->note.is_behind) vector_write_string(&k->crdt->key_behind, out);
+    if (k->queued.has_dots) vector_write_string(&k->crdt->key_missing, out);
+}
+
+uint8_t *key_message_flags(char *bytes, size_t len)
+{
+    const struct slice key = key_message_of((struct slice){bytes, len}).key;
+    return (uint8_t *)bytes + (key.ptr - bytes) + key.len;
+}
+
+uint64_t key_message_deletion(const struct key_message *record)
+{
+    struct named_cell named;
+    struct reader cells = reader_of(record->cells);
+    if (!named_cell_next(&cells, &named) || named.type != ITEM_STRING) return 0;
+    struct reader cell = reader_of(named.bytes);
+    return read_byte(&cell) == CELL_TOMBSTONE ? read_word(&cell) : 0;
 }
 
 /* A removed value may turn out to have left nothing. */
 void key_message_finish(struct buffer *out, size_t start, bool is_whole, bool has_entries)
 {
     if (out->failed || !is_whole) return;
-    const struct slice key = key_message_of((struct slice){out->begin + start, buffer_len(out) - start}).key;
-    char *flags = out->begin + (key.ptr - out->begin) + key.len;
-    const unsigned kept = (uint8_t)*flags & (KEY_EMPTIED | KEY_BEHIND | KEY_MISSING);
-    *flags = (char)(kept | (has_entries ? KEY_HAS_ENTRIES : *flags & KEY_HAS_ENTRIES ? KEY_EMPTIED : 0));
+    uint8_t *flags = key_message_flags(out->begin + start, buffer_len(out) - start);
+    const unsigned kept = *flags & (KEY_EMPTIED | KEY_BEHIND | KEY_MISSING);
+    *flags = (uint8_t)(kept | (has_entries ? KEY_HAS_ENTRIES : *flags & KEY_HAS_ENTRIES ? KEY_EMPTIED : 0));
 }
 
 struct export
@@ -122,7 +153,7 @@ static bool export_cell(void *context, enum item_type type, struct slice name, s
     return false;
 }
 
-static void export_key(struct crdt *crdt, uint8_t db, struct slice key, bool is_for_peer, struct buffer *out)
+void crdt_export_key(struct crdt *crdt, uint8_t db, struct slice key, struct buffer *out)
 {
     struct open_key k;
     struct export export = {.out = out};
@@ -130,21 +161,11 @@ static void export_key(struct crdt *crdt, uint8_t db, struct slice key, bool is_
     struct applying before = crdt_enter(crdt);
     crdt->cells_counted = 0;
     key_open(&k, crdt, db, key);
-    key_message_write_head(&k, 0, is_for_peer, out);
+    key_message_write_head(&k, 0, out);
     cells_each(&k, CELLS_ALL, export_cell, &export);
     out->failed |= k.failed;
     if (k.note.removed) key_message_finish(out, start, true, export.has_entries);
     crdt_leave(crdt, before);
-}
-
-void crdt_export_key(struct crdt *crdt, uint8_t db, struct slice key, struct buffer *out)
-{
-    export_key(crdt, db, key, false, out);
-}
-
-void crdt_export_key_to_peer(struct crdt *crdt, uint8_t db, struct slice key, struct buffer *out)
-{
-    export_key(crdt, db, key, true, out);
 }
 
 void key_message_read(struct reader *reader, struct key_message *message)
@@ -169,38 +190,14 @@ struct key_message key_message_of(struct slice bytes)
 
 /* ---- the repair ---- */
 
-struct emptied_scan {
-    struct crdt *crdt;
-    struct scan scan;
-};
-
-static void visit_if_emptied(void *context, uint8_t db, struct slice name)
+/* The removals that this node has seen itself are accounted for. */
+static void take_floor(struct crdt *crdt, struct slice floor)
 {
-    const struct emptied_scan *emptied = context;
-    struct open_key k;
-    key_open(&k, emptied->crdt, db, name);
-    if ((k.note.is_emptied || k.note.removed) && crdt_digest(emptied->crdt, db, name) == 0)
-        emptied->scan.visit(emptied->scan.context, db, name);
-}
-
-void crdt_repair_find_emptied(struct crdt *crdt, struct slice bytes, crdt_visit *visit, void *context)
-{
-    struct reader reader = reader_of(bytes);
-    struct summary summary;
-    bool has_unseen = false;
-    summary_read(&reader, &summary);
-    for (reader = reader_of(summary.all_missing); reader_has_more(&reader);)
-        has_unseen |= !vector_covers(&crdt->seen, read_word(&reader));
-    if (!has_unseen) return;
-    struct emptied_scan emptied = {crdt, {visit, context}};
-    struct applying before = crdt_enter(crdt);
-    for (unsigned db = 0; db < crdt->partition->databases; db++) {
-        if (!bitmap_has(&summary.dbs, db)) continue;
-        uint64_t cursor = 0;
-        do cursor = side_scan_notes(crdt, (uint8_t)db, cursor, visit_if_emptied, &emptied);
-        while (cursor);
+    for (struct reader reader = reader_of(floor); reader_has_more(&reader);) {
+        const uint64_t dot = read_word(&reader);
+        if (!vector_covers(&crdt->seen, dot) && vector_covers(&crdt->their_seen, dot))
+            vector_add(&crdt->queue.floor, dot);
     }
-    crdt_leave(crdt, before);
 }
 
 bool crdt_repair_begin(struct crdt *crdt, struct slice bytes)
@@ -219,9 +216,10 @@ bool crdt_repair_begin(struct crdt *crdt, struct slice bytes)
     crdt->their_missing.has_persisted = summary.has_persisted_missing;
     crdt->their_forgotten = summary.forgotten;
     crdt->doubt.has_grown = crdt->has_lost_key;
-    crdt->doubt.has_met_freed_key = false;
+    crdt->doubt.has_met_freed_key = crdt->doubt.has_met_late_source = false;
+    crdt->source_has_queue = summary.has_queue;
     crdt->keeps_evicted = crdt->shares_with_source = false;
-    removals_take(crdt, &summary);
+    if (!MUTANT(repair_leaves_floor)) take_floor(crdt, summary.floor);
     uint64_t newest = vector_newest_time(&crdt->their_seen);
     if (newest > crdt->clock) crdt->clock = newest;
     durable_log(crdt, DOTTED_REPAIR_BEGIN, SLICE(""), bytes);
@@ -252,22 +250,25 @@ static bool source_may_have_evicted(struct open_key *k, const struct key_message
 }
 
 /* Sets the vectors with which the two sides join. An absent key says nothing where eviction may be the
- * reason. */
-static void find_known(struct open_key *k, const struct key_message *theirs)
+ * reason. Returns the enum suspicion of that; 0: both sides are whole. */
+static unsigned find_known(struct open_key *k, const struct key_message *theirs)
 {
     struct crdt *crdt = k->crdt;
     const struct vector *mine = evicted_key_vector(k);
     const struct vector *other = theirs->flags & KEY_BEHIND ? &crdt->their_behind : &crdt->their_seen;
     const struct expiry expiry = key_later_expiry(k, theirs->expiry);
     bool is_doubtful = false;
+    unsigned suspicion = (key_is_absent(k) || k->note.is_behind ? SUSPECT_LACKED_HERE : 0) |
+                         (is_absent(theirs) || theirs->flags & KEY_BEHIND ? SUSPECT_LACKED_THERE : 0);
     if (may_have_evicted(k, theirs)) {
         vector_copy(&crdt->known, &crdt->missing.settled);
-        if (k->note.is_missing) vector_merge(&crdt->known, &crdt->key_missing);
+        if (k->queued.has_dots) vector_merge(&crdt->known, &crdt->key_missing);
         is_doubtful =
             (evicted_may_be_unseen(&crdt->missing, expiry) && !vector_dominates(other, &crdt->known)) ||
             evicted_covers_any(crdt, &crdt->known, theirs->cells);
     }
     vector_copy(&crdt->known, is_doubtful ? &(struct vector){0} : mine);
+    if (is_doubtful || k->note.is_behind) suspicion |= SUSPECT_EVICTED;
     is_doubtful = false;
     if (source_may_have_evicted(k, theirs)) {
         vector_read(&crdt->their_known, theirs->missing);
@@ -277,12 +278,26 @@ static void find_known(struct open_key *k, const struct key_message *theirs)
                       evicted_covers_any_held(k, &crdt->their_known);
     }
     vector_copy(&crdt->their_known, is_doubtful ? &(struct vector){0} : other);
+    return suspicion | (is_doubtful || theirs->flags & KEY_BEHIND ? SUSPECT_EVICTED : 0);
+}
+
+/* What the source has lost of the key, this node may lose by the join. */
+static void take_dots(struct open_key *k, const struct key_message *theirs)
+{
+    for (struct reader reader = reader_of(theirs->missing); reader_has_more(&reader);) {
+        const uint64_t dot = read_word(&reader);
+        if (vector_covers(&k->crdt->their_seen, dot)) queue_note(k, dot);
+    }
+    if (vector_covers_all(&k->crdt->seen, theirs->missing)) return;
+    k->queued.has_record = true; /* in the floor, they would give other keys of this repair a gap */
+    k->queued.is_missing |= is_absent(theirs);
 }
 
 static void join_key(struct open_key *k, const struct key_message *theirs, const struct vector *known,
                      const struct vector *their_known)
 {
     bool had_entries = key_has_entries(k);
+    take_dots(k, theirs);
     expiry_join(k->crdt->origins, &k->expiry, theirs->expiry);
     known = MUTANT(repair_revives_removed) ? &(struct vector){0} : known;
     if (theirs->flags & KEY_PART)
@@ -290,26 +305,29 @@ static void join_key(struct open_key *k, const struct key_message *theirs, const
     else
         change_join_key(k, known, theirs->cells, their_known, CELL_SCOPE_STATE);
     cells_refresh_state(k, theirs->flags & KEY_LAST);
-    bool is_news = had_entries || (theirs->flags & KEY_EMPTIED && !k->note.is_emptied);
-    k->note.is_emptied = !key_has_entries(k) && (is_news || k->note.is_emptied);
-    if (k->note.is_emptied && is_news) k->note.generation = k->crdt->generation;
+    if (key_has_entries(k) || !(had_entries || theirs->flags & (KEY_EMPTIED | KEY_HAS_ENTRIES))) return;
+    k->queued.is_emptied = true;
+    if (!theirs->missing.len) queue_note_vector(k, &k->crdt->their_seen); /* some of that has emptied it */
 }
 
 static void join_where_missing(struct open_key *k, const struct key_message *theirs)
 {
     struct crdt *crdt = k->crdt;
     vector_read(&crdt->their_behind, theirs->behind);
-    find_known(k, theirs);
-    const bool was_absent = key_is_absent(k);
-    bool is_suspect =
-        evicted_covers_any_held(k, &crdt->their_seen) || evicted_covers_any(crdt, &crdt->seen, theirs->cells);
+    const unsigned suspicion = find_known(k, theirs);
+    /* An emptied key stops counting as that if the source's record or floor says so. */
+    const bool was_absent =
+        key_is_absent(k) || (crdt->source_has_queue && !key_has_entries(k) && !k->note.is_behind);
+    const bool keeps_gap = (k->note.is_behind || theirs->flags & KEY_BEHIND) &&
+                           !vector_dominates(&crdt->known, &crdt->seen) &&
+                           !vector_dominates(&crdt->their_known, &crdt->their_seen);
     join_key(k, theirs, &crdt->known, &crdt->their_known);
     if (was_absent && is_absent(theirs)) return;
+    queue_suspect(k, &crdt->their_seen, suspicion);
+    if (!(suspicion & SUSPECT_EVICTED)) return;
     vector_merge(&crdt->known, &crdt->their_known);
-    vector_copy(&crdt->their_known, &crdt->seen);
-    vector_merge(&crdt->their_known, &crdt->their_seen);
-    evicted_settle(k, &crdt->known, &crdt->their_known, is_suspect);
-    crdt->has_lost_key |= key_is_absent(k) && k->note.is_missing;
+    evicted_settle(k, &crdt->known, keeps_gap);
+    crdt->has_lost_key |= key_is_absent(k);
 }
 
 /* The source has all of the key. If this node has lost it since it compared it, the part is of no use. */
@@ -322,10 +340,9 @@ static void join_part(struct open_key *k, const struct key_message *theirs)
     }
     evicted_note_vector(k, &crdt->their_seen);
     evicted_note_miss(k, theirs->expiry);
-    removals_mark(crdt, &k->key);
     crdt->forgotten = crdt->clock;
     crdt->has_lost_key = true;
-    if (evicted_is_allowed(k) || key_is_absent(k)) evicted_drop_key(k);
+    if ((evicted_is_allowed(k) && !crdt->is_replaying) || key_is_absent(k)) evicted_drop_key(k);
 }
 
 void crdt_repair_keep_evicted(struct crdt *crdt)
@@ -355,8 +372,10 @@ static void join_message(struct open_key *k, const struct key_message *theirs)
 {
     struct crdt *crdt = k->crdt;
     const enum freed_repair freed = freed_meet(k, theirs);
-    if (freed == FREED_DONE) return;
-    if (freed == FREED_RESTORE)
+    queue_suspect(k, &crdt->their_seen, freed == FREED_RESTORE ? SUSPECT_LACKED_HERE | SUSPECT_EVICTED : 0);
+    if (freed == FREED_DONE)
+        take_dots(k, theirs);
+    else if (freed == FREED_RESTORE)
         join_key(k, theirs, &(struct vector){0}, &crdt->their_seen);
     else if (theirs->flags & KEY_PART)
         join_part(k, theirs);
@@ -399,7 +418,6 @@ static void repair_key(struct crdt *crdt, struct slice bytes, bool is_old)
         (is_slice && crdt->has_counted_slice) || conflicts_of_repair(&k, old, theirs.expiry);
     crdt->has_counted_slice = is_counted && k.is_incomplete;
     key_close(&k);
-    if (!k.entry->item && !key_is_absent(&k) && !k.is_incomplete) removals_mark(crdt, &k.key);
     if (crdt->shares_with_source && k.arrives && k.entry->item)
         evict_rank_in_middle(k.entry->item, crdt->partition->env);
     if (!is_slice && repair_may_log_compaction(&k) && evicted_covers_any(crdt, &crdt->seen, theirs.cells))
@@ -408,22 +426,27 @@ static void repair_key(struct crdt *crdt, struct slice bytes, bool is_old)
     crdt_leave(crdt, before);
 }
 
-/* Joins a key as if the source had said that it knows it up to `known`. The WAL gets that message, so a
- * replay does the same. False: no memory. */
-static bool repair_key_known_as(struct crdt *crdt, const struct key_message *theirs,
-                                const struct vector *known)
+/* Joins a key as if the source had said that it knows nothing of it. The WAL gets that message, so a replay
+ * does the same. False: no memory. */
+static bool repair_unknown_key(struct crdt *crdt, uint8_t db, struct slice key)
 {
     struct buffer out = {0};
-    write_byte(&out, theirs->db);
-    write_string(&out, theirs->key);
-    write_byte(&out, (theirs->flags & KEY_HAS_ENTRIES) | KEY_BEHIND);
-    expiry_write(theirs->expiry, NULL, &out);
-    vector_write_string(known, &out);
-    buffer_append(&out, theirs->cells.ptr, theirs->cells.len);
+    write_byte(&out, db);
+    write_string(&out, key);
+    write_byte(&out, KEY_BEHIND);
+    expiry_write(EXPIRY_UNSET, NULL, &out);
+    write_string(&out, SLICE(""));
     const bool works = !out.failed;
     if (works) repair_key(crdt, buffer_contents(&out), false);
     buffer_free(&out);
     return works;
+}
+
+static void repair_record(struct crdt *crdt, struct slice bytes, const struct key_message *record)
+{
+    if (vector_covers_all(&crdt->seen, record->missing) || MUTANT(repair_leaves_queue)) return;
+    durable_log_remark(crdt, REMARK_QUEUED, record->db, bytes);
+    queue_take(crdt, bytes);
 }
 
 void crdt_repair_key(struct crdt *crdt, struct slice bytes)
@@ -431,14 +454,11 @@ void crdt_repair_key(struct crdt *crdt, struct slice bytes)
     const struct key_message theirs = key_message_of(bytes);
     const bool is_old = key_message_is_old(crdt, &theirs, &crdt->their_seen);
     if (!is_old && !key_message_is_covered(crdt, &theirs, &crdt->their_seen)) return;
-    if (stays_evicted(crdt, &theirs)) return;
-    const enum settlement settlement = notices_settle(crdt, &theirs);
-    if (settlement == SETTLE_RESTORE) {
-        vector_copy(&crdt->known, &crdt->seen);
-        vector_merge(&crdt->known, &crdt->their_seen);
-        if (repair_key_known_as(crdt, &theirs, &crdt->known)) return;
-    }
-    if (settlement == SETTLE_BY_JOIN || settlement == SETTLE_RESTORE) repair_key(crdt, bytes, is_old);
+    if (theirs.flags & KEY_QUEUED)
+        repair_record(crdt, bytes, &theirs);
+    else if (!stays_evicted(crdt, &theirs) && !notices_follow_source(crdt, &theirs))
+        repair_key(crdt, bytes, is_old);
+    queue_relieve(crdt);
 }
 
 /* If the key was absent on both sides, the source may have evicted changes to it that this node has not
@@ -454,9 +474,7 @@ void crdt_repair_late_key(struct crdt *crdt, uint8_t db, struct slice key)
     const bool is_safe = key_is_absent(&k) || !evicted_may_be_unseen(&crdt->their_missing, k.expiry) ||
                          evicted_covers_any_held(&k, &crdt->their_seen);
     crdt_leave(crdt, before);
-    const struct key_message unknown = {.db = db, .key = key, .expiry = EXPIRY_UNSET, .cells = SLICE("")};
-    if (is_safe || repair_key_known_as(crdt, &unknown, &(struct vector){0})) return;
-    repair_lose_key(crdt, db, key);
+    if (!is_safe && !repair_unknown_key(crdt, db, key)) repair_lose_key(crdt, db, key);
 }
 
 void repair_lose_key(struct crdt *crdt, uint8_t db, struct slice key)
@@ -473,11 +491,15 @@ void repair_lose_key(struct crdt *crdt, uint8_t db, struct slice key)
 static void inherit_missing(struct crdt *crdt)
 {
     const struct vector *theirs = &crdt->their_missing.all;
+    const struct vector *unnamed = crdt->source_has_queue ? &crdt->their_missing.settled : theirs;
+    if (crdt_repair_source_has_missing(crdt) && !vector_dominates(&crdt->seen, unnamed)) {
+        vector_merge(&crdt->missing.settled, unnamed);
+        queue_doubt_emptied(crdt);
+    }
     for (uint32_t alias = 1; alias < theirs->len; alias++) {
         uint64_t dot = dot_make(theirs->times[alias], (uint16_t)alias);
         if (vector_covers(&crdt->seen, dot)) continue;
         vector_add(&crdt->missing.all, dot);
-        vector_add(&crdt->missing.settled, dot);
         crdt->missing.dbs = bitmap_or(crdt->missing.dbs, crdt->their_missing.dbs);
         crdt->missing.is_any_key |= crdt->their_missing.is_any_key;
         crdt->missing.has_persisted |= crdt->their_missing.has_persisted;
@@ -496,6 +518,7 @@ static void shed_missing(struct crdt *crdt)
 
 void crdt_repair_end(struct crdt *crdt)
 {
+    queue_sweep(crdt);
     durable_log(crdt, DOTTED_REPAIR_END, SLICE(""), crdt->has_lost_key ? SLICE("\1") : SLICE("\0"));
     if (vector_dominates(&crdt->their_seen, &crdt->seen) && !crdt->has_lost_key) shed_missing(crdt);
     crdt->has_lost_key = crdt->shares_with_source = false;

@@ -1,12 +1,13 @@
 /* Keys that are written anew when an atomic operation ends: what they show begins them again on all nodes.
- * That is how a value travels that was stored whole (RENAME, COPY, RESTORE, SUNIONSTORE), a write to a key
- * that is behind, and a list that has run out of positions.
+ * That is how a value travels that was stored whole (RENAME, COPY, RESTORE, SUNIONSTORE), and a
+ * list that has run out of positions.
  *
  * It is one change that replaces the key, and one for each element. */
 #include "crdt/partition/internal.h"
 
 #include "base/mutant.h"
 #include "crdt/partition/large/removed.h"
+#include "crdt/partition/queue/queue.h"
 #include "store/mutate/mutate.h"
 
 void capture_defer(struct open_key *k)
@@ -127,6 +128,7 @@ void crdt_commit(struct crdt *crdt)
         finish_deferred(crdt);
         rewrite_drop_failed(crdt);
     }
+    if (!crdt->is_applying && !crdt->is_in_run) queue_relieve(crdt);
     if (UNLIKELY((size_t)(crdt->change.end - crdt->change.begin) > SCRATCH_KEPT_BYTES ||
                  (size_t)(crdt->stash.bytes.end - crdt->stash.bytes.begin) > SCRATCH_KEPT_BYTES))
         crdt_trim(crdt);

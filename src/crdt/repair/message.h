@@ -11,14 +11,16 @@
 
 #define REPAIR_VERSION     1U
 #define REPAIR_WITH_PARTS  2U /* the version in which large keys travel in parts */
+#define REPAIR_WITH_QUEUE  2U /* added to either, by a receiver that takes the records of the queue */
 #define REPAIR_FANOUT_BITS 4U /* levels of the tree that one EXPAND descends at most */
 
 enum repair_message {
     /* from the receiver */
-    MESSAGE_BEGIN = 1, /* version: byte | databases */
-    MESSAGE_EXPAND,    /* node | levels: byte */
-    MESSAGE_SCOPE,     /* depth: byte | a bit for each range */
-    MESSAGE_HAVE,      /* name */
+    MESSAGE_BEGIN =
+        1,          /* version: byte | databases | with the queue, its vector: { origin ID, time: words }* */
+    MESSAGE_EXPAND, /* node | levels: byte */
+    MESSAGE_SCOPE,  /* depth: byte | a bit for each range */
+    MESSAGE_HAVE,   /* name */
     MESSAGE_LISTED,
     MESSAGE_WANT, /* name */
     MESSAGE_SKIP,

@@ -44,7 +44,7 @@ enum receiver_state {
 
 struct repair_receiver {
     enum receiver_state state;
-    bool stops_before_join, stays_open;
+    bool stops_before_join, stays_open, has_old_source;
     const char *error;
     struct repair_tree *tree;
     struct channel channel;
@@ -288,21 +288,6 @@ static bool needs_late_keys(const struct repair_receiver *receiver, struct slice
     return message_summary_has_evictions(summary) || may_have_evictions(receiver->tree->crdt);
 }
 
-static void fetch_emptied(void *context, uint8_t db, struct slice name)
-{
-    struct repair_receiver *receiver = context;
-    message_send_name(&receiver->channel, MESSAGE_FETCH, (struct repair_key){db, name});
-    if (receiver->state != RECEIVER_HOLDING) enter(receiver, RECEIVER_HOLDING);
-}
-
-/* R6. True: it has asked for some, and waits for another summary. */
-static bool fetches_emptied_keys(struct repair_receiver *receiver, struct slice summary)
-{
-    if (receiver->state != RECEIVER_FINISHED) return false;
-    crdt_repair_find_emptied(receiver->tree->crdt, summary, fetch_emptied, receiver);
-    return receiver->state == RECEIVER_HOLDING;
-}
-
 /* ---- large keys (R7) ---- */
 
 /* A failure shows at the end of the call, since it would free the walk. */
@@ -310,7 +295,7 @@ static size_t spool_names(void *context, struct repair_key key, enum part_place 
 {
     struct repair_receiver *receiver = context;
     buffer_clear(&receiver->local);
-    crdt_export_part(receiver->tree->crdt, key.db, key.name, place, false, cells, &receiver->local);
+    crdt_export_part(receiver->tree->crdt, key.db, key.name, place, cells, &receiver->local);
     if (!receiver->walks.failed)
         receiver->walk_result = receiver->local.failed ? SPOOL_NO_MEMORY
                                                        : spool_add(&receiver->spool, key,
@@ -437,6 +422,11 @@ static bool localize(struct repair_receiver *receiver, enum crdt_message kind, s
                                           (uint8_t *)receiver->local.begin, bytes.len);
 }
 
+static bool is_queued(struct slice message)
+{
+    return key_message_of(message).flags & KEY_QUEUED;
+}
+
 static bool on_key(struct repair_receiver *receiver, struct reader *body)
 {
     if (!localize(receiver, CRDT_KEY, read_rest(body))) return false;
@@ -444,8 +434,11 @@ static bool on_key(struct repair_receiver *receiver, struct reader *body)
     if (PARTITION_OF_SLOT(key_slot(key.name.ptr, key.name.len)) != receiver->tree->partition->id)
         return false;
     const bool continues = crdt_part_continues(buffer_contents(&receiver->local));
-    receiver->counts.keys_received += !continues;
-    check_spool(receiver, spool_add(&receiver->spool, key, buffer_contents(&receiver->local), continues));
+    const bool is_record = is_queued(buffer_contents(&receiver->local));
+    if (is_record) key.name = buffer_contents(&receiver->local); /* it replaces nothing in the spool */
+    receiver->counts.keys_received += !continues && !is_record;
+    check_spool(receiver,
+                spool_add(&receiver->spool, key, buffer_contents(&receiver->local), continues && !is_record));
     return true;
 }
 
@@ -473,7 +466,6 @@ static bool on_summary(struct repair_receiver *receiver, struct reader *body)
     summary = buffer_contents(&receiver->local);
     bool needs_late = needs_late_keys(receiver, summary, source_has_joined);
     if (needs_late || !bitmap_is_empty(&lost_dbs)) lost_dbs = bitmap_or(lost_dbs, receiver->dirty.lost_dbs);
-    if (bitmap_is_empty(&lost_dbs) && fetches_emptied_keys(receiver, summary)) return true;
     if (!bitmap_is_empty(&lost_dbs))
         repeat_round(receiver, lost_dbs);
     else if (needs_late && receiver->state == RECEIVER_HELD)
@@ -509,8 +501,15 @@ static void start(struct repair_receiver *receiver)
     receiver->root.has_come = false;
     receiver->counts.rounds++;
     struct buffer *out = message_open(&receiver->channel, MESSAGE_BEGIN);
-    write_byte(out, receiver->walks.has_parts ? REPAIR_WITH_PARTS : REPAIR_VERSION);
+    const struct crdt *crdt = receiver->tree->crdt;
+    write_byte(out, (receiver->walks.has_parts ? REPAIR_WITH_PARTS : REPAIR_VERSION) +
+                        (receiver->has_old_source ? 0 : REPAIR_WITH_QUEUE));
     message_write_dbs(receiver->dbs, out);
+    for (uint32_t alias = 1; alias < crdt->seen.len && !receiver->has_old_source; alias++) {
+        if (!crdt->seen.times[alias]) continue;
+        write_word(out, crdt->origins->ids[alias]);
+        write_word(out, crdt->seen.times[alias]);
+    }
     message_close(&receiver->channel);
     enter(receiver, RECEIVER_STARTED);
 }
@@ -557,13 +556,14 @@ static void join(struct repair_receiver *receiver, unsigned work)
     struct slice message;
     enum spool_result result;
     while ((result = spool_next(&receiver->spool, &work, &message)) == SPOOL_OK) {
-        if (!crdt_is_part(message)) {
+        const bool is_record = is_queued(message);
+        if (is_record || !crdt_is_part(message)) {
             crdt_repair_key(receiver->tree->crdt, message);
         } else if (!large_key_join(receiver->tree->crdt, &receiver->spool, message)) {
             result = SPOOL_IO_ERROR;
             break;
         }
-        receiver->counts.keys_joined++;
+        receiver->counts.keys_joined += !is_record;
     }
     if (result == SPOOL_END) {
         crdt_repair_end(receiver->tree->crdt);
@@ -643,6 +643,11 @@ enum repair_status repair_receiver_step(struct repair_receiver *receiver, unsign
 void repair_receiver_release_with(struct repair_receiver *receiver, repair_spool_release *release)
 {
     receiver->spool.release = release;
+}
+
+void repair_receiver_expect_old_source(struct repair_receiver *receiver)
+{
+    receiver->has_old_source = true;
 }
 
 void repair_receiver_stop_before_join(struct repair_receiver *receiver)

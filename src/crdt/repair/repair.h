@@ -35,10 +35,8 @@
  *  R4 A side that loses track of a database (by FLUSHDB, or because its dirty set is full) has another round
  *     compare it. What the spool has of that database no longer counts.
  *  R5 SUMMARY has checksums of all messages in both directions, and nothing changes before they match.
- *  R6 An emptied key has the digest of an absent one. If the source has evicted changes that the receiver has
- *     not seen, the receiver FETCHes its emptied keys like late ones. Otherwise it would take them for whole,
- *     and remove the evicted entries from other nodes.
- *
+ *  R6 Digests do not cover the queue (partition/queue/queue.h). Before its summary, the source sends as a KEY
+ *     each record that the vector in BEGIN lacks.
  *  R7 A large key travels in parts (partition/large/parts.h), and R1 to R3 hold for each of its cells. Its
  *     offer has a digest for each range of cells. The receiver asks for the ranges that differ, and first
  *     spools its own cells there as empty: those that the source does not send, it does not have.
@@ -53,8 +51,7 @@
  * the receiver's node it is also offered and sent that way.
  *
  * Flow control. While the link is congested, call neither function of a source, and no `step` of a receiver.
- * A receiver always takes messages: its answers are bounded by REPAIR_OFFERS_MAX, by the size of the tree,
- * and by the side table (R6).
+ * A receiver always takes messages: its answers are bounded by REPAIR_OFFERS_MAX and the size of the tree.
  *
  * Threading: whoever holds the partition, between atomic operations.
  * Tests: test/unit/crdt/crdt_repair*_test.c. */
@@ -154,6 +151,7 @@ enum repair_status repair_receiver_step(struct repair_receiver *receiver, unsign
 
 /* Has the join release what it is done with, with the spool's context. */
 void repair_receiver_release_with(struct repair_receiver *receiver, repair_spool_release *release);
+void repair_receiver_expect_old_source(struct repair_receiver *receiver); /* of 0.5.0; before any step */
 /* Has it stop at REPAIR_STAGED, with the source done and the partition unchanged. It still holds streams. */
 void repair_receiver_stop_before_join(struct repair_receiver *receiver);
 /* The same, but the source is not done before the join, so the receiver can be refreshed. It then needs no

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 
 #include "crdt/partition/compaction/confirmed.h"
+#include "crdt/partition/queue/queue.h"
 #include "crdt/repair/message.h"
 #include "crdt/repair/tree.h"
 #include "crdt/repair/walks.h"
@@ -44,6 +45,9 @@ struct repair_source {
     struct ranges scope, listed; /* listed: the receiver has keys there */
     struct key_scan scan;
     uint32_t open_offers;
+    bool sends_records;
+    struct vector receiver_seen;
+    struct queue_cursor queued;
 };
 
 #define IN(state) (1U << SOURCE_##state)
@@ -86,6 +90,8 @@ static void enter(struct repair_source *source, enum source_state state)
     if (!is_in(source, IN(DONE) | IN(FAILED))) return;
     tree_unwatch(source->tree, &source->dirty);
     key_walks_free(&source->walks);
+    vector_free(&source->receiver_seen);
+    buffer_free(&source->queued.record);
 }
 
 static void fail(struct repair_source *source, const char *error)
@@ -97,15 +103,14 @@ static void fail(struct repair_source *source, const char *error)
 static size_t send_key(void *context, struct repair_key key)
 {
     struct repair_source *source = context;
-    crdt_export_key_to_peer(source->tree->crdt, key.db, key.name,
-                            message_open(&source->channel, MESSAGE_KEY));
+    crdt_export_key(source->tree->crdt, key.db, key.name, message_open(&source->channel, MESSAGE_KEY));
     return message_close(&source->channel);
 }
 
 static size_t send_part(void *context, struct repair_key key, enum part_place place, struct slice cells)
 {
     struct repair_source *source = context;
-    crdt_export_part(source->tree->crdt, key.db, key.name, place, true, cells,
+    crdt_export_part(source->tree->crdt, key.db, key.name, place, cells,
                      message_open(&source->channel, MESSAGE_KEY));
     return message_close(&source->channel);
 }
@@ -125,14 +130,35 @@ static const struct key_walks_owner walks_owner = {send_key, send_part, offer_ra
 
 /* ---- messages: each handler returns false for a malformed one ---- */
 
+/* An origin that is unknown here has no records. False: no memory. */
+static bool read_receiver_seen(struct repair_source *source, struct reader *body)
+{
+    const struct origins *origins = source->tree->crdt->origins;
+    const uint32_t last_alias = origins_last_alias(origins);
+    if (!vector_reserve(&source->receiver_seen, last_alias)) return false;
+    while (source->sends_records && reader_has_more(body)) {
+        const uint64_t id = read_word(body);
+        const uint64_t time = read_word(body);
+        for (uint32_t alias = 1; alias <= last_alias; alias++)
+            if (origins_id(origins, alias) == id && origins_is_kept(origins, (uint16_t)alias))
+                source->receiver_seen.times[alias] = time;
+    }
+    return true;
+}
+
 static bool on_begin(struct repair_source *source, struct reader *body)
 {
-    const unsigned version = read_byte(body);
+    unsigned version = read_byte(body);
+    source->sends_records = version > REPAIR_WITH_PARTS;
+    if (source->sends_records) version -= REPAIR_WITH_QUEUE;
     if (version != REPAIR_VERSION && version != REPAIR_WITH_PARTS) {
         fail(source, "the receiver speaks another version of the repair protocol");
         return true;
     }
     source->dbs = message_read_dbs(body);
+    source->queued = (struct queue_cursor){.record = source->queued.record}; /* R4 */
+    source->walks.failed |= !read_receiver_seen(source, body);
+    if (source->walks.failed) return true;
     if (!message_is_read(body)) return false;
     if (source->state == SOURCE_NEW) {
         source->walks.has_parts = version == REPAIR_WITH_PARTS;
@@ -337,14 +363,43 @@ static void offer(struct repair_source *source, unsigned work)
     enter(source, SOURCE_OFFERED);
 }
 
+/* 0.5.0 takes the record of a deleted key as that key's state, and needs no others. */
+static bool is_for_receiver(const struct repair_source *source, struct slice record)
+{
+    if (source->sends_records) return true;
+    const struct key_message message = key_message_of(record);
+    return (message.flags & (KEY_EMPTIED | KEY_HAS_ENTRIES)) == (KEY_EMPTIED | KEY_HAS_ENTRIES) &&
+           !crdt_digest(source->tree->crdt, message.db, message.key);
+}
+
+/* R6. True: none is left. */
+static bool send_records(struct repair_source *source, unsigned work)
+{
+    struct crdt *crdt = source->tree->crdt;
+    struct buffer *record = &source->queued.record;
+    for (uint64_t left = work * (uint64_t)REPAIR_WORK_BYTES + queue_take_growth(crdt, &source->queued);
+         left;) {
+        if (!queue_next(crdt, &source->queued, &source->receiver_seen)) return true;
+        const size_t cost = sizeof(struct queue_node) + buffer_len(record);
+        left -= cost < left ? cost : left;
+        if (!buffer_len(record) || !is_for_receiver(source, buffer_contents(record))) continue;
+        buffer_append(message_open(&source->channel, MESSAGE_KEY), record->begin, buffer_len(record));
+        message_close(&source->channel);
+    }
+    return false;
+}
+
 static void drain(struct repair_source *source, unsigned work)
 {
-    if (!key_walks_drain(&source->walks, &source->dirty, work) || source->walks.failed) return;
+    const bool is_drained =
+        key_walks_drain(&source->walks, &source->dirty, work) && send_records(source, work);
+    source->walks.failed |= source->queued.record.failed;
+    if (!is_drained || source->walks.failed) return;
     struct buffer *out = message_open(&source->channel, MESSAGE_SUMMARY);
     message_write_dbs(source->dirty.lost_dbs, out);
     write_byte(out, source->tree->joins_begun != source->joins_before);
     size_t mark = write_string_open(out);
-    crdt_export_summary_with_marks(source->tree->crdt, out);
+    crdt_export_summary(source->tree->crdt, out);
     write_string_close(out, mark);
     if (source->sends_confirmed) {
         mark = write_string_open(out);

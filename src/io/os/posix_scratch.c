@@ -6,6 +6,7 @@
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/statvfs.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/uio.h>
@@ -50,7 +51,11 @@ static bool scratch_append(struct io_scratch *base, const void *bytes, size_t le
 {
     struct posix_scratch *file = (struct posix_scratch *)base;
     if (file->fd < 0 && !create_unnamed(file)) return false;
-    const int64_t result = posix_write_all(file->fd, &(struct iovec){(void *)bytes, len}, 1, file->len);
+    struct statvfs disk;
+    const bool lacks_room = base->leaves_bytes && fstatvfs(file->fd, &disk) == 0 &&
+                            disk.f_bavail * disk.f_frsize < base->leaves_bytes + len;
+    const int64_t result =
+        lacks_room ? -ENOSPC : posix_write_all(file->fd, &(struct iovec){(void *)bytes, len}, 1, file->len);
     if (result < 0) base->error = (int)result;
     file->len += len;
     return result >= 0;
@@ -115,8 +120,8 @@ struct io_scratch *posix_scratch_open(struct io *io, const char *directory)
     const size_t size = strlen(directory) + 1;
     struct posix_scratch *file = malloc(sizeof *file + size);
     if (!file) return NULL;
-    file->base = (struct io_scratch){scratch_append,      scratch_read,  scratch_close,
-                                     scratch_read_cached, scratch_begin, 0};
+    file->base = (struct io_scratch){
+        scratch_append, scratch_read, scratch_close, scratch_read_cached, scratch_begin, 0, 0};
     file->fd = -1;
     file->len = 0;
     memcpy(file->directory, directory, size);

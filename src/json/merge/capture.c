@@ -290,8 +290,7 @@ static bool find_own_sum(const struct draft *d, struct json_row *row)
         if (row->role != ROW_SHOWN) return false;
         if (row->home != d->home) continue;
         if (MUTANT(json_one_sum_for_all)) return true;
-        if (capture_may_continue(d->k->crdt, position_dot(row->place),
-                                 json_write_dot(row->place, row->dot, 0)))
+        if (capture_may_continue(d->k, position_dot(row->place), json_write_dot(row->place, row->dot, 0)))
             return true;
     }
 }

@@ -462,7 +462,7 @@ static void note_side_table(void *context, struct partition *partition, unsigned
                             struct slice body)
 {
     uint64_t *peak = context;
-    const uint64_t bytes = crdt_side_bytes(RECEIVER->crdt);
+    const uint64_t bytes = crdt_side_bytes(RECEIVER->crdt) + atomic_load(&RECEIVER->shared->queue_bytes);
     if (bytes > *peak) *peak = bytes;
 }
 

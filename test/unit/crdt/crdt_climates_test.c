@@ -105,6 +105,11 @@ static bool is_judged(int key)
     return !history.has_evicted || (history.climate == LAGGING && is_followed_through_eviction(key));
 }
 
+static bool is_exact_or_absent(const struct node *node, int key)
+{
+    return node->is_cache && history.climate == LOSSY && is_followed_through_eviction(key);
+}
+
 /* The oracle follows the group only where nothing can remove it. */
 static enum detail judged_detail(void)
 {
@@ -127,7 +132,8 @@ static const char *judge(struct node *node, int key, struct view *view)
         if (strcmp(found, text_of(&due)) == 0 || (is_empty_stream && !view->exists)) return found;
         if (!view->is_open) break;
     }
-    expect(!is_judged(key) || (node->is_cache && history.has_evicted && !*found),
+    expect(!(is_judged(key) || is_exact_or_absent(node, key)) ||
+               (node->is_cache && history.has_evicted && !*found),
            "%c @%lld shows %s as \"%s\", not as \"%s\"%s", node->name, (long long)(now_of(node) - START_MS),
            keys[key].name, found, text_of(&due), view->is_open ? " or with other TTLs" : "");
     return found;
@@ -191,7 +197,7 @@ static void check_node(struct node *node)
     static struct view view;
     for (int key = 0; key < KEYS; key++) {
         if (!is_used(key)) continue;
-        if (is_judged(key)) judge(node, key, &view);
+        if (is_judged(key) || is_exact_or_absent(node, key)) judge(node, key, &view);
         if (history.has_evicted && history.climate != CHAOTIC && is_followed_through_eviction(key))
             expect_whole(node, key);
     }

@@ -191,6 +191,7 @@ static void begin_with_freed_session(int size)
     run(A, "HSET session f 1");
     run(A, "PEXPIRE session 100");
     deliver_all();
+    report_all();
     free_expired_keys(A);
     assert_int_equal(partition_count_hint(A->partition, false), 0);
 }

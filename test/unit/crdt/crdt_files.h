@@ -129,7 +129,10 @@ static uint64_t load(struct node *node)
 /* Its eviction policy need not be the writer's. */
 static struct node *start_reader(void)
 {
-    return world_start_node(READER, draw(2), now_of(KEEPER));
+    struct node *reader = world_start_node(READER, draw(2), now_of(KEEPER));
+    /* Without a limit it would put removals into the floor, and find gaps where the writer had none. */
+    reader->store->config.maxmemory_bytes = KEEPER->store->config.maxmemory_bytes;
+    return reader;
 }
 
 static void restart_keeper(void)

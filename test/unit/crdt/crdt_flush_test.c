@@ -176,7 +176,7 @@ static void flush_and_end_outage(void)
     steps = 0;
     run(A, "FLUSHDB");
     assert_in_range(steps, 1, 10);
-    assert_in_range(crdt_side_records(A->crdt), 1, 2);
+    assert_in_range(unsettled_keys(A), 1, 2);
     deliver(A, C, UINT32_MAX);
     run(A, "TTL stable0");
     assert_true(word_number(answer.words[0]) > 0);
@@ -211,7 +211,7 @@ static void test_a_flush_keeps_expiry_times_for_a_member_that_has_lost_them(void
     node_start(B);
     report(A, B);
     run(A, "FLUSHDB");
-    assert_int_equal(crdt_side_records(A->crdt), STABLE_KEYS / 10);
+    assert_int_equal(crdt_queued_records(A->crdt), STABLE_KEYS / 10);
     world_end();
 }
 
@@ -239,7 +239,7 @@ static void expect_flush_to_keep_expiry_times(void)
 {
     report(A, B);
     run(A, "FLUSHDB");
-    assert_int_equal(crdt_side_records(A->crdt), STABLE_KEYS / 10);
+    assert_int_equal(crdt_queued_records(A->crdt), STABLE_KEYS / 10);
     world_end();
 }
 
@@ -318,7 +318,7 @@ static void test_an_absent_non_holder_leaves_stable_keys_unvisited(void **state)
     steps = 0;
     run(A, "FLUSHDB");
     assert_in_range(steps, 1, 10);
-    assert_int_equal(crdt_side_records(A->crdt), 1);
+    assert_int_equal(unsettled_keys(A), 1);
     world_end();
 }
 
@@ -327,7 +327,7 @@ static void test_a_node_that_is_still_copying_leaves_stable_keys_unvisited(void 
     begin_with_non_holder("a node is copying");
     report(A, C);
     run(A, "FLUSHDB");
-    assert_int_equal(crdt_side_records(A->crdt), 0);
+    assert_int_equal(unsettled_keys(A), 0);
     world_end();
 }
 

@@ -59,8 +59,10 @@ static void describe_summary(struct node *node, struct buffer *out)
 {
     struct buffer message = {0};
     crdt_export_summary(node->crdt, &message);
+    buffer_truncate(&message, summary_len_before_floor(slice_of(&message)));
     struct reader reader = reader_of(slice_of(&message));
-    for (int i = 0; i < 3; i++) text_add(out, " %" PRIx64, digest_next_vector(node, &reader));
+    for (int i = 0; i < 2; i++) text_add(out, " %" PRIx64, digest_next_vector(node, &reader));
+    read_string(&reader); /* what has left the queue, which a replay cuts later */
     text_add_bytes(out, read_rest(&reader));
     buffer_free(&message);
 }
@@ -114,6 +116,7 @@ static void begin(const char *title, uint64_t seed, unsigned caches)
 {
     world_begin(title, seed, MEMBERS, caches);
     world.splits_batches = true;
+    if (caches) world_set_queue_limit(0); /* a replay that overflows at other moments keeps fewer keys */
     generator = (struct generator){.prng = &world.prng,
                                    .keys = 1 + (unsigned)draw(3),
                                    .many = draw(8) ? 10 : 200,
@@ -308,7 +311,7 @@ static void miss_k(struct node *node)
     key.hash = key_hash(&node->store->env, key.name);
     assert_false(entry_find(&entry, node->partition, &key));
     mutate_key_miss(&entry);
-    assert_int_equal(node_commit(node), atomic_load(&node->shared->all_members_evict));
+    assert_true(node_commit(node));
 }
 
 /* A is cut off, takes something from `k`, evicts that and `used`, and restarts. */
@@ -357,7 +360,7 @@ static void test_a_restart_in_a_split_tells_removals_from_evictions(void **state
         for (unsigned way = 0; way < 4; way++) play_restart_in_split(stories[i], way & 1, way & 2);
 }
 
-static void test_a_miss_without_a_dot_survives_a_restart(void **state)
+static void test_a_miss_among_unknown_peers_survives_a_restart(void **state)
 {
     begin("a miss on a cache that does not know its peers", 1, 7);
     world_share_evictions();
@@ -488,17 +491,17 @@ static void expect_before_and_after_restart(const char *value)
     }
 }
 
-static void test_a_write_that_outlived_a_dropped_tombstone_outlives_a_restart(void **state)
+static void test_a_deletion_beats_a_late_write_before_and_after_a_restart(void **state)
 {
     for (int counts = 0; counts < 2; counts++) {
-        begin("a dropped tombstone", 1, 0);
+        begin("a DEL after compaction", 1, 0);
         run(PEER, "SET k 10");
         advance_clock(KEEPER, now_of(PEER) + 10);
         run(KEEPER, "DEL k");
         if (counts) run(KEEPER, "INCR k");
         compact_without_peers();
         deliver(KEEPER, PEER, UINT32_MAX);
-        expect_before_and_after_restart(counts ? "11" : "10");
+        expect_before_and_after_restart(counts ? "1" : "nil");
         end();
     }
 }
@@ -606,9 +609,10 @@ static void test_a_replay_keeps_only_what_its_last_passes_could_not_free(void **
         if (round == 0) save();
         rest(1);
     }
+    churn(20);
     struct node *reader = world_start_node(READER, true, now_of(KEEPER) + 86400000);
     load(reader);
-    assert_in_range(crdt_side_records(reader->crdt), 1, 4 * 60);
+    assert_in_range(unsettled_keys(reader), 1, 4 * 60);
     assert_in_range(table_count(&reader->partition->first.table), 0, 20);
     end();
 }
@@ -943,15 +947,14 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_teardown(test_files_load_as_the_node_was, teardown),
         cmocka_unit_test_teardown(test_files_load_with_shared_eviction, teardown),
-        cmocka_unit_test_teardown(test_a_write_that_outlived_a_dropped_tombstone_outlives_a_restart,
-                                  teardown),
+        cmocka_unit_test_teardown(test_a_deletion_beats_a_late_write_before_and_after_a_restart, teardown),
         cmocka_unit_test_teardown(test_a_compacted_write_stays_away_after_a_repair_and_a_restart, teardown),
         cmocka_unit_test_teardown(test_a_key_that_was_freed_early_stays_away_after_a_restart, teardown),
         cmocka_unit_test_teardown(test_compaction_without_members_survives_a_restart, teardown),
         cmocka_unit_test_teardown(test_files_load_in_subsets, teardown),
         cmocka_unit_test_teardown(test_evictions_survive_a_restart, teardown),
         cmocka_unit_test_teardown(test_a_restart_in_a_split_tells_removals_from_evictions, teardown),
-        cmocka_unit_test_teardown(test_a_miss_without_a_dot_survives_a_restart, teardown),
+        cmocka_unit_test_teardown(test_a_miss_among_unknown_peers_survives_a_restart, teardown),
         cmocka_unit_test_teardown(test_a_dropped_partition_is_as_if_it_had_never_been_held, teardown),
         cmocka_unit_test_teardown(test_a_partition_is_not_dropped_under_a_snapshot, teardown),
         cmocka_unit_test_teardown(test_a_node_alone_reads_the_files, teardown),

@@ -2,7 +2,6 @@
  * repairs are in crdt_climates_test.c and crdt_journal_test.c. */
 #include "crdt_show.h"
 
-#include "crdt/partition/key_marks.h"
 #include "store/usage.h"
 
 #define A (&world.nodes[0])
@@ -125,7 +124,6 @@ static void test_a_removed_field_does_not_come_back(void **state)
         run(A, "HDEL k g");
         lose_changes(A);
         evict(A, 0, "k");
-        assert_int_equal(posted_notice().kind, NOTICE_DROPPED);
         assert_true(has_field(B, "g"));
         repair(&world.nodes[first], &world.nodes[!first]);
         repair_all();
@@ -233,7 +231,7 @@ static void test_a_removal_arrives_from_a_node_without_partners(void **state)
     }
 }
 
-/* Without a memory limit, a removal marks all keys. */
+/* Without a memory limit, a removal raises the floor. */
 static void remove_without_limit(struct node *node, const char *command)
 {
     const uint64_t limit = node->store->config.maxmemory_bytes;
@@ -242,9 +240,9 @@ static void remove_without_limit(struct node *node, const char *command)
     node->store->config.maxmemory_bytes = limit;
 }
 
-static void test_a_removal_arrives_where_all_keys_are_marked(void **state)
+static void test_a_removal_arrives_that_has_no_record(void **state)
 {
-    begin_with("an unmarked removal that passes through a node without the key", 3);
+    begin_with("a removal in the floor that passes through a node without the key", 3);
     FOR_EACH_MEMBER(node) atomic_store(&node->shared->all_members_evict, true);
     evict(C, 0, "k");
     run(C, "SET j 1");
@@ -308,19 +306,6 @@ static void test_removals_of_other_keys_do_not_cost_a_key_in_use(void **state)
     world_end();
 }
 
-static void test_marks_forget_nothing_at_their_bound(void **state)
-{
-    struct key_marks marks = {0};
-    const uint64_t step = 2654435761U;
-    for (uint64_t i = 0; i < 1000; i++) key_marks_add(&marks, i * step, 1000);
-    for (uint64_t i = 0; i < 2000; i++) assert_int_equal(key_marks_have(&marks, i * step), i < 1000);
-    for (uint64_t i = 1000; i < 2000; i++) key_marks_add(&marks, i * step, 1000);
-    assert_null(marks.slots);
-    for (uint64_t i = 0; i < 2000; i++) assert_true(key_marks_have(&marks, i * step));
-    key_marks_clear(&marks);
-    assert_false(key_marks_have(&marks, step));
-}
-
 static void test_a_cut_off_notice_is_refused(void **state)
 {
     struct eviction_notice notice;
@@ -349,11 +334,10 @@ int main(void)
         world_test(test_a_key_in_use_survives_an_old_eviction_beside_unseen_writes),
         world_test(test_a_key_in_use_survives_a_repair_from_a_node_without_partners),
         world_test(test_a_removal_arrives_from_a_node_without_partners),
-        world_test(test_a_removal_arrives_where_all_keys_are_marked),
+        world_test(test_a_removal_arrives_that_has_no_record),
         world_test(test_a_repair_within_one_side_of_a_split_costs_no_key_in_use),
         world_test(test_an_idle_third_node_leaves_a_key_to_its_user),
         world_test(test_removals_of_other_keys_do_not_cost_a_key_in_use),
-        cmocka_unit_test(test_marks_forget_nothing_at_their_bound),
         cmocka_unit_test(test_a_cut_off_notice_is_refused),
     };
     return cmocka_run_group_tests(tests, NULL, free_notice);

@@ -157,10 +157,14 @@ static void test_an_unchanged_side_table_is_not_scanned(void **state)
 {
     world_begin("scans", 1, 2, 0);
     report_all();
-    for (int i = 0; i < 100; i++) run(A, "DEL k%d", i);
+    for (int i = 0; i < 100; i++) {
+        run(A, "HSET k%d f 1 g 2", i);
+        run(A, "HDEL k%d f", i);
+    }
     assert_true(crdt_compact(A->crdt, 1));
     for (int i = 0; i < 3; i++) compact(A, 0);
-    run(A, "DEL another");
+    run(A, "HSET another f 1 g 2");
+    run(A, "HDEL another f");
     align_clocks(1000);
     report(A, B);
     assert_false(crdt_compact(A->crdt, 1));

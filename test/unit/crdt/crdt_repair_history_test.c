@@ -11,7 +11,7 @@
 static struct generator generator;
 static struct line line;
 static unsigned fillers;
-static struct transfer all_keys;
+static struct transfer all_keys, all_records;
 static struct {
     unsigned holds, ranges, fetched_cells, further_rounds, late_writes_without_hold;
 } reached;
@@ -23,7 +23,7 @@ static void export_named(uint8_t db, const char *prefix, char letter, unsigned n
     char name[30];
     struct buffer message = {0};
     int len = snprintf(name, sizeof name, TAG "%s%c%u", prefix, letter, number);
-    crdt_export_key_to_peer(SOURCE->crdt, db, (struct slice){name, (size_t)len}, &message);
+    crdt_export_key(SOURCE->crdt, db, (struct slice){name, (size_t)len}, &message);
     add_message(&all_keys, &message);
     buffer_free(&message);
 }
@@ -32,13 +32,15 @@ static void export_all_keys(void)
 {
     struct buffer summary = {0};
     buffer_clear(&all_keys.messages);
-    crdt_export_summary_with_marks(SOURCE->crdt, &summary);
+    crdt_export_summary(SOURCE->crdt, &summary);
     add_message(&all_keys, &summary);
     buffer_free(&summary);
     for (unsigned i = 0; i < fillers; i++) export_named(i % 2, "", 'f', i);
     for (uint8_t db = 0; db < DATABASES; db++)
         for (const char *type = "SLTZHX"; *type; type++)
             for (unsigned i = 0; i < TYPED_KEYS; i++) export_named(db, i % 2 ? "{a}" : "", *type, i);
+    buffer_clear(&all_records.messages);
+    export_records(SOURCE, &all_records);
     aliases_of(SOURCE, &all_keys.aliases);
 }
 
@@ -70,6 +72,7 @@ static void import_all_keys(const struct transfer *joined)
             if (wanted.ptr) break;
         }
     } while (wanted.ptr);
+    buffer_append(&ordered.messages, all_records.messages.begin, buffer_len(&all_records.messages));
     import_state(RECEIVER, &ordered);
     buffer_free(&ordered.messages);
     buffer_free(&copy);
@@ -193,6 +196,7 @@ static void play_until_join(uint64_t seed)
 {
     link_begin("a repair equals a full exchange", seed, 3, seed % 2 ? 0 : seed / 2 % 8,
                seed % 5 ? REPAIR_DIRTY_BYTES : 40);
+    world_set_queue_limit(0); /* the two ways would overflow at different moments */
     generator = (struct generator){.prng = &world.prng,
                                    .keys = TYPED_KEYS,
                                    .many = 10,

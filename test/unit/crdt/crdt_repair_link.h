@@ -124,6 +124,7 @@ static inline void describe(struct node *node, struct buffer *out)
         if (digest) text_add(out, "db %d %s: %016llx\n", name->db, name->bytes, digest);
     }
     crdt_export_summary(node->crdt, &summary);
+    buffer_truncate(&summary, summary_len_before_floor(slice_of(&summary)));
     for (const char *at = summary.begin; at < summary.at; at++) text_add(out, "%02x", (uint8_t)*at);
     buffer_free(&names);
     buffer_free(&summary);

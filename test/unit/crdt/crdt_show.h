@@ -283,7 +283,7 @@ static inline void expect_nothing_left(struct node *node, unsigned large_keys)
     expect(crdt_side_entries(node->crdt) <= UINT64_C(2) * large_keys + indexes,
            "%c keeps %llu side records at rest", node->name,
            (unsigned long long)crdt_side_entries(node->crdt));
-    expect(crdt_side_records(node->crdt) == 0, "%c has unsettled keys at rest", node->name);
+    expect(unsettled_keys(node) == 0, "%c has unsettled keys at rest", node->name);
     buffer_free(&names);
     buffer_free(&text);
 }

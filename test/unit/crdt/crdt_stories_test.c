@@ -395,8 +395,9 @@ static const struct story eviction[] = {
      "A SET k 1; sync; C SET k 2; B gets C; C evicts k; A repairs C; B repairs A; A repairs B; A has k 2",
      NULL},
     {"a write to an outdated key",
-     "A HSET k f 1; sync; C HSET k g 2; C evicts k; A repairs C; A HSET k h 3; A has k {f=1 h=3}",
-     "{f=1 h=3}"},
+     "A HSET k f 1; sync; C HSET k g 2; C evicts k; A repairs C; A HSET k h 3; A has k {f=1 h=3}; "
+     "B gets C; B gets A; A repairs B; A has k {f=1 g=2 h=3}",
+     NULL},
     {"two outdated keys, and a write to one",
      "A HSET k f 1; sync; C evicts k; C SET j 1; A repairs C; C SET j 2; B repairs C; A HSET k g 2; B gets "
      "A; B has k {f=1 g=2}",
@@ -416,7 +417,7 @@ static const struct story eviction[] = {
      "B repairs A; B has k {f=1 g=2} @90000",
      NULL},
     {"a DEL that a cache has compacted early",
-     "A SET k 1; A SET j 1; sync; C evicts j; C DEL k; C hurries; A repairs C; A has k 1", NULL},
+     "A SET k 1; A SET j 1; sync; C evicts j; C DEL k; C hurries; A repairs C; A has k -", "-"},
     {"a reset of an evicted counter",
      "A INCRBY k 100; sync; C evicts k; C DEL k; A INCR k; A gets C; A has k 101", NULL},
 };

@@ -16,6 +16,8 @@
 
 #include "crdt/lattice/context.h"
 #include "crdt/partition/notices.h"
+#include "crdt/partition/queue/cursor.h"
+#include "test/unit/crdt/crdt_scratch.h"
 #include "test/unit/support/runs.h"
 
 #define TAG         "{t}" /* put before every key, so that one partition has them all */
@@ -44,7 +46,7 @@ struct aliases {
     uint64_t origins[ALIASES_MAX];
 };
 
-/* A summary and some keys: what a repair sends, or with all keys a snapshot. */
+/* A summary, some keys and the queue: what a repair sends, or with all keys a snapshot. */
 struct transfer {
     struct buffer messages; /* each after its length; the first is the summary */
     struct aliases aliases;
@@ -91,6 +93,8 @@ static struct world {
     bool keeps_used;
     unsigned repaired_removals;
     uint32_t large_cells; /* 0: as shipped. Otherwise small keys take the ways of large ones */
+    uint64_t limited;     /* a bit for each ID of a store that has a memory limit */
+    int64_t queue_limit;  /* 0: none. Otherwise the queues overflow into files */
 } world;
 
 /* ---- text ---- */
@@ -390,7 +394,7 @@ static void node_start(struct node *node)
     node_prepare_env(store, prng_next(&world.prng), false);
     store->env.now_ms = now_ms;
     store->config.databases = DATABASES;
-    store->config.maxmemory_bytes = node->is_cache || draw(2) ? 1U << 30 : 0;
+    store->config.maxmemory_bytes = node->is_cache || world.limited >> node->id & 1 ? 1U << 30 : 0;
     store->config.maxmemory_policy = node->is_cache ? CONFIG_POLICY_ALLKEYS_LRU : CONFIG_POLICY_NOEVICTION;
 
     assert_true(world.starts < STARTS_MAX);
@@ -404,7 +408,10 @@ static void node_start(struct node *node)
     buffer_clear(&node->digests);
     buffer_clear(&node->watched);
 
-    *node->shared = (struct crdt_node){.emit = keep_change, .context = node};
+    *node->shared = (struct crdt_node){.emit = keep_change,
+                                       .context = node,
+                                       .queue_limit = world.queue_limit,
+                                       .find_directory = find_memory_directory};
     crdt_node_init(node->shared, origin_id(prng_next(&world.prng), node->id));
     atomic_store(&node->shared->shares_evictions, world.shares_evictions && node->is_cache);
     node->shared->sends_parts = true;
@@ -447,6 +454,9 @@ static void world_begin(const char *title, uint64_t seed, int size, unsigned cac
     world.is_running = true;
     world.keeps_used = seed % 4 < 2;
     world.large_cells = (uint32_t[]){0, 0, 0, 2, 6}[seed % 5];
+    world.limited = seed * 0x9e3779b97f4a7c15U >> 40;
+    world.queue_limit = (int64_t[]){0, 0, 0, 0, 1, 1, 300}[seed % 7];
+    scratch_disk = DISK_WORKS;
     world.repaired_removals = 0;
     world.splits_batches = world.skips_verify = world.shares_evictions = false;
     for (int i = 0; i < size; i++) {
@@ -483,6 +493,13 @@ static inline void world_set_large_cells(uint32_t cells)
     world.large_cells = cells;
     for (struct node *node = world.nodes; node < world.nodes + world.size; node++)
         node->shared->large_cells = cells;
+}
+
+static inline void world_set_queue_limit(int64_t bytes)
+{
+    world.queue_limit = bytes;
+    for (struct node *node = world.nodes; node < world.nodes + world.size; node++)
+        atomic_store(&node->shared->queue_limit, bytes);
 }
 
 static void world_end(void)
@@ -824,22 +841,31 @@ static struct slice next_message(const struct transfer *transfer, size_t *at)
     return (struct slice){transfer->messages.begin + *at - len, len};
 }
 
+static void export_records(struct node *from, struct transfer *transfer)
+{
+    struct queue_cursor cursor = {0};
+    while (queue_next(from->crdt, &cursor, &(struct vector){0}))
+        if (buffer_len(&cursor.record) && transfer) add_message(transfer, &cursor.record);
+    buffer_free(&cursor.record);
+}
+
 /* The keys whose digests differ from those of `to`; all keys without it. Returns their number. */
 static size_t export_state(struct node *from, struct node *to, struct transfer *transfer)
 {
     struct buffer names = {0}, message = {0};
     size_t count = list_keys(from, to, &names), exported = 0;
     buffer_clear(&transfer->messages);
-    (to ? crdt_export_summary_with_marks : crdt_export_summary)(from->crdt, &message);
+    export_records(from, NULL); /* a damaged file raises the floor */
+    crdt_export_summary(from->crdt, &message);
     add_message(transfer, &message);
     for (size_t i = 0; i < count; i++) {
         const struct key_name *name = (const struct key_name *)names.begin + i;
         if (to && digest_of(from, name) == digest_of(to, name)) continue;
-        (to ? crdt_export_key_to_peer : crdt_export_key)(from->crdt, name->db,
-                                                         (struct slice){name->bytes, name->len}, &message);
+        crdt_export_key(from->crdt, name->db, (struct slice){name->bytes, name->len}, &message);
         add_message(transfer, &message);
         exported++;
     }
+    export_records(from, transfer);
     aliases_of(from, &transfer->aliases);
     transfer->known = from->known;
     transfer->is_shared = world.shares_evictions && to && to->is_cache && from->is_cache;
@@ -879,6 +905,22 @@ static inline size_t repair(struct node *to, struct node *from)
     import_state(to, &transfer);
     buffer_free(&transfer.messages);
     return differing;
+}
+
+static inline uint64_t unsettled_keys(const struct node *node)
+{
+    return crdt_side_records(node->crdt) + crdt_queued_records(node->crdt);
+}
+
+/* A summary's floor depends on when its node has compacted. Returns the length of what comes before. */
+static inline size_t summary_len_before_floor(struct slice summary)
+{
+    struct reader reader = reader_of(summary);
+    for (int i = 0; i < 3; i++) read_string(&reader);
+    for (int i = 0; i < 4; i++) read_varint(&reader);
+    read_byte(&reader);
+    read_varint(&reader);
+    return summary.len - read_rest(&reader).len;
 }
 
 /* With `snapshot`, or with what it has now. */
@@ -985,6 +1027,12 @@ static inline void expect_equal_digests(struct node *one, struct node *other)
     size_t count = list_keys(one, other, &names);
     for (size_t i = 0; i < count; i++) {
         const struct key_name *name = (const struct key_name *)names.begin + i;
+        for (int j = 0; j < 2 && digest_of(one, name) != digest_of(other, name); j++) {
+            struct buffer text = {0};
+            crdt_why((j ? other : one)->crdt, name->db, (struct slice){name->bytes, name->len}, &text);
+            note("%c: %s", (j ? other : one)->name, text_of(&text));
+            buffer_free(&text);
+        }
         expect(digest_of(one, name) == digest_of(other, name),
                "the digests of %s in db %d differ on %c and %c", name->bytes, name->db, one->name,
                other->name);

@@ -110,6 +110,7 @@ void peers_receiver_open(struct peers_shard *own, struct cluster_partition *part
         send_result(own, parcel, PARCEL_FAILED, "there is no memory");
         return;
     }
+    if (parcel->route->protocol < PROTOCOL_0_6) repair_receiver_expect_old_source(exchange->receiver);
     /* An exchange that stays open holds no writes on account of eviction (R3). */
     const bool awaits_causes =
         own->cluster->is_causal && !(atomic_load(&own->cluster->causal.joins) & CAUSAL_MAY_JOIN);

@@ -11,7 +11,7 @@
 #include "crdt/partition/compaction/outcome.h"
 #include "crdt/partition/compaction/passes.h"
 #include "crdt/partition/doubt/freed.h"
-#include "crdt/partition/removals.h"
+#include "crdt/partition/queue/queue.h"
 #include "crdt/partition/types/nested.h"
 #include "store/hidden.h"
 
@@ -76,15 +76,6 @@ static void wake_hidden(struct crdt *crdt)
     partition_wake_hidden(crdt->partition);
 }
 
-/* An eviction has no dot, so in a partition without writes its note would ripen during a split. The repair
- * needs that note to bring the key back. */
-static bool may_be_cut_off(const struct crdt *crdt)
-{
-    return crdt_has_missing(crdt) &&
-           atomic_load_explicit(&crdt->node->shares_evictions, memory_order_relaxed) &&
-           without_self(crdt, crdt->members) & ~crdt->stability.silent & ~crdt->heard;
-}
-
 void compact_update_stability(struct crdt *crdt)
 {
     const int64_t everywhere_ms = intersect_reports(crdt);
@@ -95,13 +86,10 @@ void compact_update_stability(struct crdt *crdt)
     if (everywhere_ms > crdt->everywhere_ms || crdt->present.clock_ms > crdt->kept_waits_ms)
         wake_hidden(crdt);
     crdt->everywhere_ms = everywhere_ms;
-    removals_age(crdt);
+    queue_cut(crdt);
     confirmed_update(crdt);
     removal_age_log(crdt);
-    if (!vector_dominates(&crdt->stability.stable, &crdt->checkpoint) || may_be_cut_off(crdt)) return;
-    crdt->heard = 0;
-    crdt->ripe_generation = crdt->generation - 1;
-    crdt->generation++;
+    if (!vector_dominates(&crdt->stability.stable, &crdt->checkpoint)) return;
     vector_copy(&crdt->checkpoint, &crdt->seen);
     crdt->unsettlings.ripe = crdt->unsettlings.at_checkpoint;
     crdt->unsettlings.at_checkpoint = crdt->unsettlings.total;
@@ -154,7 +142,6 @@ bool crdt_hear(struct crdt *crdt, uint16_t alias, struct slice seen, int64_t clo
     (*report)->reused = atomic_load(&crdt->node->reused[dot_node(crdt->origins, alias)]);
     if (roster != atomic_load(&crdt->node->roster)) (*report)->reused = 0; /* the report may be older */
     if (seen.len) crdt->non_holders &= ~(UINT64_C(1) << dot_node(crdt->origins, alias));
-    crdt->heard |= UINT64_C(1) << dot_node(crdt->origins, alias);
     compact_update_stability(crdt);
     return true;
 }
@@ -192,7 +179,7 @@ static bool drop_hidden_type(struct cell *cell)
     return cell->count != count;
 }
 
-/* Of a removed field only its expiry time is left, which cells_put() drops once it is stable. */
+/* Of a removed field only its expiry time is left, which goes once it is stable. */
 static bool is_spent(const struct crdt *crdt, const struct cell *cell)
 {
     return cell->count == 0 && vector_covers(&crdt->stability.stable, cell->expiry.dot);
@@ -203,6 +190,7 @@ static bool compact_spent(void *context, enum item_type type, struct slice name,
     const struct compaction_pass *pass = context;
     if (!is_spent(pass->k->crdt, cell)) return false;
     crdt_forget_expiry(pass->k->crdt, &cell->expiry);
+    if (cell->expiry.dot) queue_field_expiry(pass->k, type, name, cell);
     outcome_note_cell(pass->outcome, type, name, cell);
     return true;
 }
@@ -212,8 +200,7 @@ static bool compact_cell(void *context, enum item_type type, struct slice name, 
     const struct compaction_pass *pass = context;
     struct crdt *crdt = pass->k->crdt;
     bool has_changed = pass->is_everywhere && !key_shows(pass->k, type) && drop_hidden_type(cell);
-    if (pass->frees_fields && forget_has_expired(&crdt->stability, cell->expiry))
-        has_changed |= forget_expired(cell, &crdt->stability);
+    if (pass->frees_fields) has_changed |= expire_free_field(pass->k, cell);
     compact_note_expiry(crdt, cell->expiry);
     if (!cell_keeps_losers(type, name))
         has_changed |= forget_superseded(cell, &crdt->stability, type == ITEM_STRING);
@@ -312,29 +299,25 @@ static void compact_losers(struct open_key *k, struct outcome *outcome)
     buffer_free(&names);
 }
 
-static void ripen_note(struct open_key *k)
-{
-    struct crdt *crdt = k->crdt;
-    if (k->note.generation > crdt->ripe_generation) return;
-    if (k->note.is_missing) vector_merge(&crdt->missing.settled, &crdt->key_missing);
-    k->is_unchanged &= !k->note.is_missing && !k->note.is_emptied; /* both are exported */
-    k->note.is_missing = k->note.is_emptied = false;
-}
-
 /* What a key that is behind lacks may be a PERSIST, so it must remove nothing for others. */
 void compact_behind(struct open_key *k)
 {
-    if (k->crdt->is_replaying) return; /* the WAL names what was evicted */
-    if ((!k->entry->item || k->was_hidden) &&
-        vector_dominates(&k->crdt->stability.stable, &k->crdt->key_behind))
+    const struct crdt *crdt = k->crdt;
+    const bool is_spent =
+        (!k->entry->item || k->was_hidden) && vector_dominates(&crdt->stability.stable, &crdt->key_behind);
+    if (crdt->is_replaying || !(is_spent || evicted_is_allowed(k))) return; /* the WAL names what has gone */
+    if (evicted_is_allowed(k) || evicted_any(&crdt->missing, k->key.db) || !k->expiry.dot) {
         evicted_drop_key(k);
+        return;
+    }
+    freed_leave_placeholder(k); /* the gap came from one */
+    durable_log_remark(k->crdt, REMARK_PLACEHOLDER, k->key.db, k->key.name);
 }
 
 static void compact_key(struct open_key *k, struct outcome *outcome)
 {
     k->is_unchanged = true;
     k->note.is_due = false;
-    ripen_note(k);
     if (key_is_freed(k)) {
         freed_compact(k);
         return;
@@ -371,13 +354,10 @@ static bool begin_pass(struct crdt *crdt)
     const uint64_t keys = crdt_side_records(crdt);
     if (keys == 0) return false;
     const uint64_t digest = stability_digest(&crdt->stability);
-    const bool has_ripened = crdt->ripe_generation != causes->ripe_generation &&
-                             causes->ripe_generation < causes->noted_generation;
-    if (!causes->is_forced && !has_ripened && digest == causes->stability_digest &&
+    if (!causes->is_forced && digest == causes->stability_digest &&
         crdt->stability.clock_ms <= causes->next_expiry_ms && causes->hints * KEYS_PER_HINT < keys)
         return false;
-    *causes = (struct sweep_causes){
-        .stability_digest = digest, .ripe_generation = crdt->ripe_generation, .next_expiry_ms = INT64_MAX};
+    *causes = (struct sweep_causes){.stability_digest = digest, .next_expiry_ms = INT64_MAX};
     return true;
 }
 
@@ -461,6 +441,7 @@ static void compact_bucket(struct crdt *crdt, struct buffer *keys, unsigned *wor
          !keys->failed && reader_has_more(&reader);) {
         compact_named(crdt, db, read_string(&reader));
         *work -= *work > 0;
+        queue_relieve(crdt);
     }
     crdt->causes.is_forced |= keys->failed;
 }
@@ -537,6 +518,7 @@ bool crdt_compact(struct crdt *crdt, unsigned work)
     }
     if (has_pass && continue_pass(crdt, work)) return true;
     passes_end(crdt);
+    queue_relieve(crdt);
     defragment_side(crdt); /* the next pass continues it */
     return crdt->side.pending != 0;
 }

@@ -16,7 +16,7 @@
  * A node that starts empty learns the vector from the source of a repair. That is as good as having counted
  * the reports itself: the source had seen all that they covered, and so has this node after the join. No
  * flush runs during a join, and a replay drops an unfinished one together with its remark. Compaction still
- * waits for reports. The only other user, early_eviction.c, puts more keys in doubt by it, never fewer.
+ * waits for reports. The queue needs no record for what it covers.
  *
  * Threading: whoever holds the partition. Tests: test/unit/crdt/crdt_flush_test.c. */
 #ifndef WEFT_CRDT_PARTITION_COMPACTION_CONFIRMED_H

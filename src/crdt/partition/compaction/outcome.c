@@ -43,8 +43,7 @@ static void log_outcome(const struct outcome *outcome, const struct open_key *k)
     if (is_whole)
         crdt_export_key(crdt, k->key.db, k->key.name, &record);
     else
-        crdt_export_part(crdt, k->key.db, k->key.name, PART_MORE, false, buffer_contents(&outcome->cells),
-                         &record);
+        crdt_export_part(crdt, k->key.db, k->key.name, PART_MORE, buffer_contents(&outcome->cells), &record);
     if (!record.failed && !outcome->cells.failed)
         durable_log_remark(crdt, REMARK_OUTCOME, k->key.db, buffer_contents(&record));
     buffer_free(&record);
@@ -64,7 +63,6 @@ static void replay_part(struct open_key *k, const struct key_message *message)
 {
     key_mute_if_hidden(k);
     cells_put_each(k, message->cells);
-    k->note.is_emptied &= (message->flags & KEY_EMPTIED) != 0;
     if (!message->expiry.dot && !key_has_entries(k)) k->expiry = EXPIRY_UNSET;
     /* Expired fields need not be searched for a type that could show. */
     k->is_incomplete = !k->entry->item && !cells_has_other_types(k, ITEM_HASH);
@@ -79,10 +77,6 @@ bool outcome_replay(struct crdt *crdt, struct reader *record)
     struct open_key k;
     if (forgotten > crdt->forgotten) crdt->forgotten = forgotten;
     key_open(&k, crdt, message.db, message.key);
-    if (k.note.is_missing && !(message.flags & KEY_MISSING)) {
-        vector_merge(&crdt->missing.settled, &crdt->key_missing);
-        k.note.is_missing = false;
-    }
     if (!(message.flags & KEY_PART)) return durable_replay_compaction(crdt, bytes);
     if (!key_message_is_covered(crdt, &message, durable_replayed_vector(crdt))) return false;
     replay_part(&k, &message);

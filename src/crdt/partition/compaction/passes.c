@@ -1,13 +1,13 @@
 /* See passes.h. */
 #include "crdt/partition/compaction/passes.h"
 
+#include "crdt/partition/queue/queue.h"
 #include "store/hidden.h"
 
 /* A replayed pass visits all notes, so a span is at least this share of the partition's memory. */
 #define SPAN_SHARE 64
 /* It also visits the expired keys that wait for a member, so a span has this many more bytes for each. */
 #define SPAN_BYTES_PER_HIDDEN_KEY 16
-#define NONE_RIPE                 UINT8_MAX
 
 /* ---- writing ---- */
 
@@ -47,29 +47,16 @@ void passes_begin(struct crdt *crdt)
     passes->side_bytes = crdt_side_bytes(crdt);
     if (span_bytes(passes) + passes->side_bytes < least_span_bytes(crdt)) return;
     passes->stable_ms = stability->clock_ms;
-    passes->ripe_generation = crdt->ripe_generation;
-    write_byte(out, NONE_RIPE); /* until the pass ends */
+    write_byte(out, UINT8_MAX);
     write_word(out, (crdt->away | stability->silent) & crdt->members);
     write_word(out, (uint64_t)find_expired_ms(crdt));
     vector_write(&stability->everywhere, out);
 }
 
-/* Of the spans up to now. */
-static uint8_t count_unripe(const struct logged_passes *passes)
-{
-    for (uint8_t age = 0; age < PASSES_KEPT && passes->generations[age]; age++)
-        if (passes->generations[age] <= passes->ripe_generation) return age;
-    return NONE_RIPE;
-}
-
 static void log_pass(struct crdt *crdt)
 {
-    struct logged_passes *passes = &crdt->passes;
-    memmove(passes->generations + 1, passes->generations, (PASSES_KEPT - 1) * sizeof *passes->generations);
-    passes->generations[0] = crdt->generation;
-    passes->record.begin[0] = (char)count_unripe(passes);
-    durable_log_remark(crdt, REMARK_PASS, 0, buffer_contents(&passes->record));
-    passes->span_start = passes->logged_bytes;
+    durable_log_remark(crdt, REMARK_PASS, 0, buffer_contents(&crdt->passes.record));
+    crdt->passes.span_start = crdt->passes.logged_bytes;
 }
 
 void passes_end(struct crdt *crdt)
@@ -79,7 +66,7 @@ void passes_end(struct crdt *crdt)
     /* A pass that has freed much is recorded, however little was written before it. */
     const uint64_t side_bytes = crdt_side_bytes(crdt);
     if (side_bytes < passes->side_bytes) passes->logged_bytes += passes->side_bytes - side_bytes;
-    /* If reports have ceased to count, the rest of the pass has kept tombstones that a replay would drop. */
+    /* If reports have ceased to count, the rest of the pass has kept what a replay would drop. */
     const bool was_cut_short = crdt->stability.clock_ms < passes->stable_ms;
     if (span_bytes(passes) >= least_span_bytes(crdt) && !was_cut_short) log_pass(crdt);
     buffer_clear(&passes->record);
@@ -128,25 +115,23 @@ static void set_stability(struct crdt *crdt, int64_t clock_ms, struct slice seen
 
 void passes_replay(struct crdt *crdt, struct reader *record)
 {
-    const uint8_t unripe = read_byte(record);
+    read_byte(record);
     const uint64_t absent = read_word(record);
     const int64_t expired_ms = (int64_t)read_word(record);
     const int64_t now_ms = crdt->partition->env->now_ms;
     const uint64_t members = crdt->members;
     const uint64_t away = crdt->away;
-    /* In a replay, each span is a generation. */
-    const bool ripens = unripe != NONE_RIPE && crdt->generation > crdt->ripe_generation + unripe;
-    if (ripens) crdt->ripe_generation = crdt->generation - unripe;
-    crdt->generation++;
-    vector_copy(&crdt->checkpoint, &crdt->seen);
     /* What has not expired by the reader's own clock stays. */
     set_stability(crdt, expired_ms < now_ms ? expired_ms : now_ms, read_rest(record));
+    const bool has_advanced = !vector_dominates(&crdt->checkpoint, &crdt->stability.everywhere);
+    vector_copy(&crdt->checkpoint, &crdt->stability.everywhere);
     crdt->away = absent; /* removed values do not wait for them */
     crdt->members |= absent;
     crdt->stability.self = 0; /* a reader that is no member has borrowed an origin from the WAL */
     free_expired_keys(crdt);
     /* While the writer waited for a member, its notes piled up and none could go. */
-    if (ripens || expired_ms != crdt->passes.expired_ms || (absent && crdt->removed)) compact_all(crdt);
+    if (has_advanced || expired_ms != crdt->passes.expired_ms || (absent && crdt->removed)) compact_all(crdt);
+    queue_cut(crdt);
     crdt->passes.expired_ms = expired_ms;
     crdt->stability.self = crdt->self;
     crdt->members = members;

@@ -1,16 +1,14 @@
 /* Passes of compaction in the WAL, so that a replay needs no more memory than the node that wrote it.
  *
- * A replay hears from no member, so by itself it would keep every tombstone, expired key and note of an
- * eviction. Now and then, the end of a pass therefore adds a record of what the pass could rely on:
+ * A replay hears from no member, so by itself it would keep every expired key, and every record of
+ * the queue. Now and then, the end of a pass therefore adds a record of what the pass could rely on:
  *
- *     PASS    | unripe spans u8 | absent members u64 | expired u64 | what all members had seen |
+ *     PASS    | 255 | absent members u64 | expired u64 | what all members had seen |
  *
  * The writer held no key that had expired before the time `expired`, and all members' clocks were past it.
  *
- * A *span* is the WAL between two such records. It is *ripe* once its changes are stable, and the
- * notes of its deleted and evicted keys can then go. The record counts the newest spans that are not ripe.
- * The replay makes a pass of its own with that, which drops only what its writer had dropped by then. What
- * compaction does without a member has records of its own (outcome.h).
+ * A *span* is the WAL between two such records. The replay makes a pass of its own, which drops only what its
+ * writer had dropped by then. What compaction does without a member has records of its own (outcome.h).
  *
  * Threading: whoever holds the partition. Tests: test/unit/crdt/crdt_journal_test.c. */
 #ifndef WEFT_CRDT_PARTITION_COMPACTION_PASSES_H

@@ -32,6 +32,7 @@ void doubt_grows(struct crdt *crdt, bool concerns_persistent_key)
 
 void doubt_note_repair(struct crdt *crdt, unsigned source_node)
 {
+    if (!crdt->doubt.has_met_late_source) crdt->doubt.asked_in_vain |= UINT64_C(1) << source_node;
     if (!exceeds_policy(crdt) || crdt->doubt.has_grown ||
         !vector_dominates(&crdt->their_seen, &crdt->missing.all))
         return;

@@ -2,9 +2,10 @@
  *
  * That is no eviction, and puts no other key in doubt. The key leaves a placeholder with its expiry time,
  * which says nothing about the key's entries in a join. It is stored and sent as a key that is behind, with
- * an empty vector and no entries.
+ * an empty vector and no entries. A string that some member lacks also enters the queue as a deletion, and so
+ * goes on beating older writes. Another key with such changes is not freed, since nothing could replace it.
  *
- *     hidden key ─▶ placeholder ─┬─ no member that is waited for can renew it ─▶ absent
+ *     hidden key ─▶ placeholder ─┬─ no member can renew it, or none has it ────▶ absent
  *                                ├─ a write replaces the key ──────────────────▶ the new value
  *                                └─ a member has renewed it ─▶ a repair ───────▶ that member's version
  *
@@ -22,6 +23,7 @@ static inline bool key_is_freed(const struct open_key *k)
            !vector_newest_time(&k->crdt->key_behind);
 }
 
+bool freed_needs_value(struct crdt *crdt, struct entry *hidden); /* store_peers.needs_expired */
 void freed_leave_placeholder(struct open_key *k);
 
 /* These two take a placeholder. False: the change replaces the key, and has still to be joined. */

@@ -50,6 +50,7 @@ static bool digest_cell(void *context, enum item_type type, struct slice name, s
 static uint64_t digest_head(struct open_key *k, uint64_t seed)
 {
     struct crdt *crdt = k->crdt;
+    if (key_is_gone(k)) return 0; /* the queue travels by itself */
     const uint64_t sum = MUTANT(digest_ignores_ttl) ? 0 : expiry_digest(crdt->origins, k->expiry, seed);
     if (!k->note.is_behind) return sum;
     buffer_clear(&crdt->encoded);
@@ -144,14 +145,14 @@ void crdt_export_cell(struct crdt *crdt, uint8_t db, struct slice key, struct ce
 }
 
 void crdt_export_part(struct crdt *crdt, uint8_t db, struct slice key, enum part_place place,
-                      bool is_for_peer, struct slice cells, struct buffer *out)
+                      struct slice cells, struct buffer *out)
 {
     static const uint8_t flags[] = {
         [PART_MORE] = KEY_PART, [PART_FIRST] = KEY_PART | KEY_FIRST, [PART_LAST] = KEY_PART | KEY_LAST};
     struct open_key k;
     const struct applying before = crdt_enter(crdt);
     key_open(&k, crdt, db, key);
-    key_message_write_head(&k, flags[place], is_for_peer, out);
+    key_message_write_head(&k, flags[place], out);
     buffer_append(out, cells.ptr, cells.len);
     crdt_leave(crdt, before);
 }

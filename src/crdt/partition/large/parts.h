@@ -55,7 +55,7 @@ bool crdt_export_cells(struct crdt *crdt, uint8_t db, struct slice key, struct k
 void crdt_export_cell(struct crdt *crdt, uint8_t db, struct slice key, struct cell_name name,
                       struct buffer *cells);
 void crdt_export_part(struct crdt *crdt, uint8_t db, struct slice key, enum part_place place,
-                      bool is_for_peer, struct slice cells, struct buffer *out);
+                      struct slice cells, struct buffer *out);
 /* These two are about a localized CRDT_KEY. */
 bool crdt_is_part(struct slice message);
 bool crdt_part_continues(struct slice message); /* does it depend on earlier ones of its key? */

@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "crdt/partition/queue/queue.h"
 #include "base/mutant.h"
 #include "store/kept.h"
 #include "store/mutate/mutate.h"
@@ -339,11 +340,9 @@ bool removed_compact(struct open_key *k, unsigned *work)
         } else if (move_remains(k, removed, work)) {
             return true;
         }
-        destroy(crdt, removed, true);
         k->note.removed--;
-        if (is_everywhere || key_has_entries(k)) continue;
-        k->note.is_emptied = true;
-        k->note.generation = crdt->generation;
+        if (!is_everywhere) queue_note_emptied(k, removed->dot);
+        destroy(crdt, removed, true);
     }
     return false;
 }

@@ -11,6 +11,7 @@ void crdt_prefetch_capture(const struct crdt *crdt)
     for (size_t at = 0; at < offsetof(struct crdt, stash.key_hash); at += LINE_BYTES)
         prefetch_to_write((const char *)crdt + at);
     prefetch_to_write(&crdt->flush_index);
+    __builtin_prefetch(&crdt->queue);
     prefetch_to_write(&crdt->passes.logged_bytes);
 }
 

@@ -4,6 +4,7 @@
 #include <stdckdint.h>
 
 #include "base/mutant.h"
+#include "crdt/partition/queue/queue.h"
 #include "store/mutate/mutate_list.h"
 
 enum outcome { DECLINED, APPLIED, OUT_OF_MEMORY };
@@ -26,10 +27,17 @@ static void write_dot(struct slice meta, uint64_t dot)
     memcpy((char *)meta.ptr, &dot, sizeof dot);
 }
 
+/* Whether the change had seen all that may be left of an absent key, here or elsewhere. */
+static bool has_seen_remains(struct crdt *crdt, const struct key *key)
+{
+    return !short_has_note(crdt, key) && !queue_has_unseen(crdt, key, &crdt->their_seen) &&
+           (!evicted_any(&crdt->missing, key->db) ||
+            vector_dominates(&crdt->their_seen, &crdt->missing.settled));
+}
+
 static enum outcome apply_set(struct crdt *crdt, struct entry *entry, const struct short_change *change)
 {
-    if (entry->item ? !is_replaced(crdt, item_meta(entry->item))
-                    : evicted_any(&crdt->missing, change->db) || short_has_note(crdt, &entry->key))
+    if (entry->item ? !is_replaced(crdt, item_meta(entry->item)) : !has_seen_remains(crdt, &entry->key))
         return DECLINED;
     if (mutate_string_set(entry, change->value, change->at_ms) != VALUE_OK) return OUT_OF_MEMORY;
     write_dot(item_meta(entry->item), change->dot);
@@ -92,7 +100,7 @@ static enum outcome apply_push(struct crdt *crdt, struct entry *entry, const str
     return APPLIED;
 }
 
-/* The last element is left to the general way, since its key leaves a note. */
+/* The last element is left to the general way, since its key is then emptied. */
 static enum outcome apply_pop(struct crdt *crdt, struct entry *entry, const struct short_change *change)
 {
     const uint32_t last = list_count(&entry->value) - 1;
@@ -104,13 +112,15 @@ static enum outcome apply_pop(struct crdt *crdt, struct entry *entry, const stru
         if (compare_with(crdt, entry, change->name, index) != 0) return DECLINED;
     }
     mutate_list_remove(entry, index, 1);
+    queue_note_removal(crdt, entry, change->dot);
     return APPLIED;
 }
 
 static enum outcome apply_any(struct crdt *crdt, struct entry *entry, const struct short_change *change)
 {
     struct plain_key key;
-    if (entry->item && item_is_hidden(entry->item)) return DECLINED;
+    if ((entry->item && item_is_hidden(entry->item)) || !queue_files_are_seen(crdt, &crdt->their_seen))
+        return DECLINED;
     if (change->form == SHORT_SET) return apply_set(crdt, entry, change);
     if (!entry->item || item_type(entry->item) != change->type || !short_plain_key(entry->item, &key) ||
         !slice_equal(key.expiry, change->expiry) || item_deadline(entry->item) != change->at_ms)

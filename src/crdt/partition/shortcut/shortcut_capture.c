@@ -1,6 +1,7 @@
 /* The usual commands of this node become short changes. See shortcut.h. */
 #include "crdt/partition/shortcut/shortcut.h"
 
+#include "crdt/partition/queue/queue.h"
 #include "crdt/partition/types/nested.h"
 #include "store/mutate/mutate.h"
 #include "types/list.h"
@@ -133,6 +134,7 @@ static __attribute__((noinline)) bool capture_nested(struct crdt *crdt, struct e
     change.key = record->key;
     change_prepare(crdt, &change);
     change_emit(crdt, change.dot);
+    queue_note_removal(crdt, entry, change.dot);
     crdt_note_changed(crdt, &entry->key);
     crdt_tell_watch(crdt, change.db, change.key);
     return true;
@@ -151,6 +153,7 @@ bool short_capture(struct crdt *crdt, struct entry *entry, const struct record *
     change.expiry = change.name = change.value = SLICE("");
     if (!capture_any(crdt, entry, record, &change)) return false;
     short_emit(crdt, &change);
+    if (change.form == SHORT_POP) queue_note_removal(crdt, entry, change.dot);
     short_tell_watch(crdt, entry, &change);
     return true;
 }

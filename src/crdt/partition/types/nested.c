@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "base/mutant.h"
-#include "crdt/partition/removals.h"
+#include "crdt/partition/queue/queue.h"
 #include "store/internal.h"
 #include "store/mutate/build.h"
 
@@ -162,7 +162,6 @@ void nested_apply(struct open_key *k, const struct change *change, const struct 
     else if (k->note.entries[change->type])
         rebuild_hidden(k, change->type, change, their_seen);
     follow_item(k);
-    removals_mark(k->crdt, &k->key);
 }
 
 /* ---- a later DEL ---- */
@@ -173,19 +172,6 @@ struct deletion {
     struct buffer names;
 };
 
-static uint64_t find_tombstone(struct open_key *k)
-{
-    struct cell cell;
-    uint64_t dot = 0;
-    cell_init(&cell, k->crdt->origins);
-    cells_get_hidden(k, ITEM_STRING, SLICE(""), &cell);
-    for (uint32_t i = 0; i < cell.count; i++)
-        if (cell.entries[i].kind == CELL_TOMBSTONE) dot = cell.entries[i].dot;
-    k->failed |= cell.failed;
-    cell_free(&cell);
-    return dot;
-}
-
 static bool note_deleted(void *context, enum item_type type, struct slice name, struct cell *cell)
 {
     struct deletion *deletion = context;
@@ -195,12 +181,23 @@ static bool note_deleted(void *context, enum item_type type, struct slice name, 
     return false;
 }
 
-/* A tombstone stays until it is stable, and by then every older write has arrived. */
+static bool is_beaten(struct open_key *k, enum item_type type, struct slice name)
+{
+    struct shown shown;
+    struct cell cell;
+    cell_init(&cell, k->crdt->origins);
+    cells_get(k, type, name, &cell, &shown);
+    const bool beats = !cell.count || queue_deletion_beats(k, cell.entries[0].dot);
+    cell_free(&cell);
+    return beats;
+}
+
+/* The deletion stays queued until it is stable, and by then every older write has arrived. */
 static void drop_deleted(struct open_key *k, enum item_type type)
 {
-    struct deletion deletion = {.type = type, .dot = find_tombstone(k)};
+    struct deletion deletion = {.type = type, .dot = k->queued.deleted};
     struct cell empty;
-    if (!deletion.dot || MUTANT(json_older_set_beats_del)) return;
+    if (MUTANT(json_older_set_beats_del)) return;
     if (key_shows(k, type))
         cell_type_of(type)->nested->find_deleted((struct nested[]){nested_of(k)}, deletion.dot,
                                                  &deletion.names);
@@ -209,9 +206,12 @@ static void drop_deleted(struct open_key *k, enum item_type type)
     cell_init(&empty, k->crdt->origins);
     for (struct reader reader = reader_of(buffer_contents(&deletion.names));
          !k->failed && reader_has_more(&reader);) {
+        const struct slice name = read_string(&reader);
+        if (!is_beaten(k, type, name)) continue;
         k->names_cells = false;
-        cells_put(k, type, read_string(&reader), &empty);
-        removals_mark(k->crdt, &k->key);
+        cells_put(k, type, name, &empty);
+        queue_note_vector(k, &k->crdt->their_seen); /* what the loser has replaced stays removed */
+        queue_note(k, k->crdt->incoming);
     }
     buffer_free(&deletion.names);
 }
