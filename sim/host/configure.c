@@ -14,6 +14,8 @@
 #include "sim/plan/tuning.h"
 #include "sim/run/depot.h"
 
+#define POLICY_TURN_US 3000000
+
 /* The process that this one knows by the name of a node: twins know each other. */
 static int seed_for(const struct process *process, int node)
 {
@@ -122,6 +124,17 @@ static void add_for_apps(struct options *options, const struct process *process)
     if (process->run->options.plan.directives) add(options, "%s", process->run->options.plan.directives);
 }
 
+bool process_changes_policy(const struct process *process)
+{
+    return process->run->plan.settings.policies == 2;
+}
+
+bool process_is_store(const struct process *process)
+{
+    const int64_t turns = process_changes_policy(process) ? run_now_us(process->run) / POLICY_TURN_US : 0;
+    return process->run->plan.settings.policies && (process->id + turns) % 2 == 0;
+}
+
 bool process_configure(struct process *process, struct io *io, int shards)
 {
     const struct plan *plan = &process->run->plan;
@@ -132,7 +145,9 @@ bool process_configure(struct process *process, struct io *io, int shards)
     add(&options,
         "weft-server --port 6379 --bind 0.0.0.0 --protected-mode no --enable-debug-command yes --shards %d",
         shards);
-    add(&options, "--maxmemory %" PRId64 " --maxmemory-policy %s", plan->maxmemory, plan->policy_name);
+    const bool is_store = process_is_store(process);
+    add(&options, "--maxmemory %" PRId64 " --maxmemory-policy %s",
+        is_store ? PLAN_AMPLE_BYTES : plan->maxmemory, is_store ? "noeviction" : plan->policy_name);
     add(&options, "--appendonly %s --appendfsync %s", yes_if(log > PLAN_SAVES),
         log > PLAN_SAVES ? plan_log_names[log] : "everysec");
     if (plan->is_cluster || !plan->has_apps) add_cluster(&options, process);

@@ -75,13 +75,17 @@ static void go_on_filling(struct run *run)
 {
     typeof(nemesis_of(run)->fill) *fill = &nemesis_of(run)->fill;
     const int64_t now_us = run_now_us(run);
-    if (now_us >= fill->until_us || now_us < fill->next_us || !app_open(&fill->app, fill->process, NULL))
-        return;
-    fill->next_us = now_us + fill->every_us;
-    nemesis_of(run)->ordinary_kb += SHARED_TAGS * 8;
-    for (int i = 0; i < SHARED_TAGS; i++)
-        app_say(&fill->app, "SET fill:{%s}%d !8000 EX %d", apps_shared_tag(run, i), fill->count++ % FILL_KEYS,
-                run->plan.settings.full ? 2 : 3600);
+    if (now_us >= fill->until_us || now_us < fill->next_us) return;
+    const bool is_full_cache = run->plan.settings.full && !strncmp(run->plan.policy_name, "allkeys", 7);
+    for (int side = 0; side <= is_full_cache; side++) {
+        struct app *app = &fill->apps[side];
+        if (!app_open(app, &run->processes[(fill->process->index + side) % run->plan.nodes], NULL)) continue;
+        fill->next_us = now_us + (fill->every_us << is_full_cache);
+        nemesis_of(run)->ordinary_kb += SHARED_TAGS * 8;
+        for (int i = 0; i < SHARED_TAGS; i++)
+            app_say(app, "SET fill:{%s}%d !8000 EX %d", apps_shared_tag(run, i), fill->count++ % FILL_KEYS,
+                    run->plan.settings.full && !is_full_cache ? 2 : 3600);
+    }
 }
 
 /* Faults that damage synced data are left out: a node refuses to start from such files. */
@@ -247,8 +251,13 @@ static void repeat_commands(struct process *process)
     struct run *run = process->run;
     struct condition *c = condition_of(process);
     c->commands_at_us = run_now_us(run) + REPEAT_US;
-    if (run->plan.maxmemory && process_memory_limit(process) != run->plan.maxmemory)
-        nemesis_command(process, "CONFIG SET maxmemory %" PRId64, run->plan.maxmemory);
+    const bool is_store = process_is_store(process);
+    const int64_t limit = is_store ? PLAN_AMPLE_BYTES : run->plan.maxmemory;
+    if (process_changes_policy(process))
+        nemesis_command(process, "CONFIG SET maxmemory %" PRId64 " maxmemory-policy %s", limit,
+                        is_store ? "noeviction" : run->plan.policy_name);
+    else if (limit && process_memory_limit(process) != limit)
+        nemesis_command(process, "CONFIG SET maxmemory %" PRId64, limit);
     if (c->duty == DUTY_STOPS) nemesis_command(process, "SHUTDOWN");
     if (c->duty == DUTY_RETIRES) go_on_retiring(process);
     if (!run->plan.is_cluster) return;

@@ -563,6 +563,17 @@ static void apply_loss(const struct folding *f, write_ref late, uint64_t limit)
     }
 }
 
+/* Without its files, a queue no longer has the deletions and TTLs that late writes should have lost to. */
+static void apply_lost_queue(const struct folding *f)
+{
+    for (size_t i = f->first; i < f->count && f->all[i]->made_us <= f->clock->lost_queue_us; i++)
+        for (size_t k = f->first; k < f->count; k++) {
+            if (!are_in_conflict(f->all[i], f->all[k])) continue;
+            f->key->limits |= FOLD_BIT(SILENT);
+            if (f->has_ttl || needs_metadata(f->all[i], f->all[k])) f->key->open |= FOLD_BIT(SILENT);
+        }
+}
+
 /* An absence matters if a late write conflicts with one that the node had, or renews what it may have freed. */
 static void apply_absence(const struct folding *f, const struct fold_absence *absence)
 {
@@ -570,6 +581,7 @@ static void apply_absence(const struct folding *f, const struct fold_absence *ab
     bool has_expired = false;
     bool is_renewed = false;
     bool is_lossy = false;
+    bool has_edit = false;
     for (size_t i = f->first; i < f->count; i++) {
         write_ref late = f->all[i];
         if (!is_late(absence, late)) continue;
@@ -582,6 +594,7 @@ static void apply_absence(const struct folding *f, const struct fold_absence *ab
             is_renewed |= is_due && k < i && !late->clears;
             if (!are_in_conflict(early, late)) continue;
             is_concurrent = true;
+            has_edit |= early->act == FOLD_EDIT || late->act == FOLD_EDIT;
             is_lossy |= f->has_field_ttl || needs_metadata(early, late);
             if (!is_lossy && absence->limit == FOLD_BIT(FORGOTTEN))
                 is_lossy = needs_sums(early, late) || needs_loser(f, early, late);
@@ -590,7 +603,9 @@ static void apply_absence(const struct folding *f, const struct fold_absence *ab
     if (absence->limit == FOLD_BIT(AWAY) ? !is_concurrent || !has_expired : !is_concurrent && !is_renewed)
         return;
     f->key->limits |= absence->limit;
-    if (f->key->limits & FOLD_BIT(EVICTED) || has_expired || is_lossy || may_miss_ttl(f))
+    if (absence->limit == FOLD_BIT(SILENT)
+            ? has_edit
+            : f->key->limits & FOLD_BIT(EVICTED) || has_expired || is_lossy || may_miss_ttl(f))
         f->key->open |= absence->limit;
 }
 
@@ -617,6 +632,7 @@ static void apply_limits(struct folding *f)
         if (key->limits & FOLD_BIT(EVICTED)) apply_loss(f, f->all[i], FOLD_BIT(EVICTED_CONFLICT));
         if (f->all[i]->has_regressed) apply_loss(f, f->all[i], FOLD_BIT(REGRESSED));
     }
+    if (is_concurrent) apply_lost_queue(f);
     if (key->limits & FOLD_BIT(EVICTED) && f->has_sum) key->open |= FOLD_BIT(EVICTED_CONFLICT);
     if (key->open & FOLD_BIT(REGRESSED) && is_plain(f)) key->open &= ~FOLD_BIT(REGRESSED);
     for (size_t i = 0; (is_concurrent || f->has_ttl) && i < f->fold->absence_count; i++) {

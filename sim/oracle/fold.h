@@ -78,6 +78,7 @@ struct fold_clock {
     int64_t now_ms;         /* no correct clock is later */
     int64_t wrong_ms;       /* no node's time has ever been later */
     int64_t wrong_until_us; /* when a node last followed a wrong clock */
+    int64_t lost_queue_us;  /* when a node last gave up the files of a queue, for lack of a working disk */
 };
 
 struct fold_cell {

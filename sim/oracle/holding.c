@@ -245,12 +245,13 @@ static void put_element(struct holdings *h, struct slice element)
     put(&h->text, element.ptr, element.len);
 }
 
-static bool is_behind(struct crdt *crdt, const struct entry *entry)
+/* A cache has to evict such a key, so there it is compared like any other. */
+static bool is_kept_with_gap(struct crdt *crdt, const struct entry *entry)
 {
     struct entry copy = *entry;
     struct open_key k;
     key_open_entry(&k, crdt, &copy);
-    return k.note.is_behind;
+    return k.note.is_behind && (!evicted_is_allowed(&k) || process_changes_policy(crdt->node->context));
 }
 
 static void put_piece(void *text, struct slice piece)
@@ -282,7 +283,7 @@ static void read_entry(void *context, struct entry *entry)
     struct holdings *h = context;
     enum item_type type = item_type(entry->item);
     char scratch[NUMBER_LONG_DOUBLE_MAX];
-    if (is_behind(h->crdt, entry)) {
+    if (is_kept_with_gap(h->crdt, entry)) {
         add_valueless_key(h, entry->key.name, FOLD_BIT(BEHIND), 0);
         return;
     }

@@ -87,6 +87,7 @@ static const struct fold_clock *read_clocks(const struct run *run)
     struct fold_clock *clock = &run->peers->clock;
     for (const struct process *process = run->processes; process < run->processes + run->plan.nodes;
          process++) {
+        raise_to(&clock->lost_queue_us, process->lost_queue_us);
         if (!process->up) continue;
         raise_to(&clock->now_ms,
                  (io_sim_realtime_us(process->world) - process->clock_error_us) / 1000 + MOMENT_MS);
@@ -463,6 +464,7 @@ static const char *find_unsettled(const struct process *process, unsigned p)
     const bool may_wait =
         process->run->peers->clock.wrong_until_us || bitmap_has(&process->run->peers->evicted, p);
     if (crdt_side_records(part->crdt) && !may_wait) return "keys wait for compaction";
+    if (crdt_queued_records(part->crdt)) return "its queue is not empty";
     return process->index && !have_same_writes(process, process - 1, p) ? "the node before has other writes"
                                                                         : NULL;
 }
@@ -594,7 +596,7 @@ static void find_uncompacted(void *context, uint8_t db, struct slice key)
     struct open_key k;
     key_open(&k, crdt, db, key);
     if (!k.is_unsettled ||
-        run_exempts(process->run, EXEMPT_UNCOMPACTED_EVICTED, k.note.is_behind || k.note.is_missing))
+        run_exempts(process->run, EXEMPT_UNCOMPACTED_EVICTED, k.note.is_behind))
         return;
     bool has_ttl = k.expiry.at_ms != EXPIRY_NONE;
     cells_each(&k, CELLS_ALL & ~CELLS_INLINE, find_ttl, &has_ttl);

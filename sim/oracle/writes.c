@@ -125,6 +125,9 @@ void writes_look_at(struct process *process)
     const uint64_t absent[WRITES_ABSENCE_KINDS] = {expires ? atomic_load(&cluster->away) : 0,
                                                    atomic_load(&cluster->silent),
                                                    run->twins ? all : all & ~members};
+    const uint64_t losses = atomic_load(&cluster->crdt.queue_losses);
+    if (losses && losses != process->queue_losses) process->lost_queue_us = run_now_us(run);
+    process->queue_losses = losses;
     for (int kind = 0; kind < WRITES_ABSENCE_KINDS && run->writes->count; kind++) {
         struct writes_absence *open = &run->writes->absences[process->index][kind];
         if (open->node_ids & ~absent[kind] && partitions_know_members(cluster)) end_absence(process, open);

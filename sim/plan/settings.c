@@ -69,9 +69,10 @@ static const struct preset presets[] = {
 
 /* A feature is a setting that is not plain, or one that has a certain value. */
 static const char *const features[] = {
-    "cluster=no", "nodes=2",  "nodes=5",  "factor",       "zones",      "home=some", "home=all", "witness",
-    "causal",     "eviction", "log=none", "log=everysec", "log=always", "archive",   "slots",    "tracking",
-    "scripts",    "pubsub",   "types",    "large",        "origins",    "users",     "json",     "bloom"};
+    "cluster=no", "nodes=2",  "nodes=5",  "factor",   "zones",        "home=some",  "home=all",
+    "witness",    "causal",   "eviction", "log=none", "log=everysec", "log=always", "archive",
+    "slots",      "tracking", "scripts",  "pubsub",   "types",        "large",      "origins",
+    "users",      "json",     "bloom",    "sites",    "full"};
 static_assert(ARRAY_LEN(features) <= FEATURES_MAX, "a bit for each");
 
 /* The pairs that the server does not support. The second gives way, unless the command line names it. */
@@ -80,7 +81,8 @@ static const struct {
 } refused[] = {{"cluster=no", "nodes"},  {"cluster=no", "spares"},  {"cluster=no", "factor"},
                {"cluster=no", "zones"},  {"cluster=no", "home"},    {"cluster=no", "witness"},
                {"cluster=no", "causal"}, {"factor", "causal"},      {"witness", "causal"},
-               {"nodes=1", "witness"},   {"cluster=no", "origins"}, {"cluster=no", "users"}};
+               {"nodes=1", "witness"},   {"cluster=no", "origins"}, {"cluster=no", "users"},
+               {"cluster=no", "sites"},  {"cluster=no", "policies"}};
 
 const struct preset *preset_find(const char *name)
 {
@@ -251,6 +253,8 @@ static void drop_idle(struct settings *s)
     if (!s->cluster || s->home == HOME_ALL) s->ledger = s->settled = 0;
     if (s->flushes || s->cold) s->settled = 0;
     if (!s->ledger) s->hot = 0;
+    if (!s->sites) s->line_ms = 0;
+    if (!s->eviction || s->full || s->bulk_mb) s->policies = 0;
     s->named = s->cluster && (s->named || s->seeds);
     if (!s->users || s->cold) s->edits = 0;
     if (s->large) s->backups = 0; /* `cost` counts elements, and a backup's slices are measured in time */
@@ -275,7 +279,7 @@ static void drop_idle(struct settings *s)
 static bool suits_full_cluster(const struct setting *setting)
 {
     static const char suited[] =
-        "cluster nodes spares shards factor zones seeds named witness causal eviction full log "
+        "cluster nodes spares shards factor zones sites line_ms seeds named witness causal eviction full log "
         "grace_ms start_wait_ms backlog_kb origins ledger hot rounds round_ms faults "
         "aftershocks in_flight gap_ms longest_ms variety noise preempt internals";
     for (const char *word = suited; *word; word = next_word(word))
@@ -292,12 +296,11 @@ static bool is_named(const struct plan_options *options, const char *name)
 static void fit_full_cluster(struct settings *settings, const struct plan_options *options)
 {
     const bool evicts_any_key = settings->eviction && !has_feature(settings, "eviction=volatile-lru");
-    if (!settings->cluster || !settings->ledger || (evicts_any_key && is_named(options, "eviction")))
-        settings->full = 0;
+    if (evicts_any_key) return;
+    if (!settings->cluster || !settings->ledger) settings->full = 0;
     for (const struct setting *s = table; s < table + ARRAY_LEN(table) && !is_named(options, "full"); s++)
         if (!suits_full_cluster(s) && is_named(options, s->name)) settings->full = 0;
     if (!settings->full) return;
-    if (evicts_any_key) settings->eviction = first_value(find_setting("eviction"), "volatile-lru");
     for (const struct setting *s = table; s < table + ARRAY_LEN(table); s++)
         if (!suits_full_cluster(s) && !is_named(options, s->name))
             *value_in(settings, s) = first_value(s, s->choices);

@@ -94,6 +94,8 @@ struct process {
     struct model *model;
     bool up, has_served;
     uint32_t life;       /* grows with each start */
+    uint64_t queue_losses; /* of this life, as last seen */
+    int64_t lost_queue_us; /* when they last grew */
     uint32_t wiped_life; /* what it had on its disk up to this one is gone */
     bool running[RUN_ACTORS_MAX];
     int shards_end; /* none from here on has run in this life */
@@ -203,6 +205,9 @@ bool process_may_evict(const struct process *process); /* memory is short, as so
 void process_check_mail(struct process *process, int shard);
 bool process_has_mail(const struct process *process, int shard);
 int64_t process_memory_limit(const struct process *process);
+/* With the setting `policies`, every second node is a store with ample memory. */
+bool process_is_store(const struct process *process);
+bool process_changes_policy(const struct process *process);
 void process_look_at_memory(struct process *process); /* before and after each turn */
 
 /* ---- turns ---- */

@@ -318,7 +318,7 @@ uint64_t apps_evictors(const struct run *run, struct slice key)
 
 bool apps_evicted_apart(const struct run *run, int64_t evicted_us)
 {
-    return !nemesis_is_in_contact(run, evicted_us - CATCH_UP_US);
+    return run->plan.settings.policies || !nemesis_is_in_contact(run, evicted_us - CATCH_UP_US);
 }
 
 bool apps_is_evicted_apart(const struct run *run, int db, struct slice key)

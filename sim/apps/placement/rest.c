@@ -141,6 +141,7 @@ static void find_other_note(void *context, uint8_t db, struct slice key)
 static bool awaits_compaction(const struct process *m, unsigned partition)
 {
     struct note_search search = {m->run, process_crdt(m, partition), false};
+    if (crdt_queued_records(search.crdt)) return true;
     if (!crdt_side_records(search.crdt)) return false;
     if (!buffer_len(apps_evicted_keys(m->run)) || process_is_preempted(m)) return true;
     struct store_env *old = search.crdt->partition->env;
