@@ -226,6 +226,7 @@ SLOW = [
     waiting('links', 'test/blackbox/cluster/links_test.py --server {server} --shards 2', parts=2),
     waiting('member-files', 'test/blackbox/cluster/member_files_test.py --server {server} --shards 2'),
     waiting('network', 'test/blackbox/cluster/network_test.py --server {server} --shards 2'),
+    waiting('absence', 'test/blackbox/cluster/absence_test.py --server {server} --shards 2'),
     waiting('outage', 'test/blackbox/cluster/outage_test.py --server {server} --shards 2', parts=3),
     waiting('restart', 'test/blackbox/cluster/restart_test.py --server {server} --shards 2', parts=3),
     waiting('secret-rotation', 'test/blackbox/cluster/secret_rotation_test.py --server {server} --shards 2'),

@@ -3,6 +3,7 @@
 import os
 import shutil
 import sys
+import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'released'))
@@ -10,7 +11,7 @@ import formats  # noqa: E402
 import stored  # noqa: E402
 from archives import Bucket, archived  # noqa: E402
 from backups import go_back  # noqa: E402
-from cluster import QUICK, Cluster, Writers, at_once  # noqa: E402
+from cluster import QUICK, Cluster, NodeThreads, Writers, at_once  # noqa: E402
 from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 from homes import change, homed, insist  # noqa: E402
 from old_member import CHALLENGE, REFUSAL, OldMember, greet  # noqa: E402
@@ -341,6 +342,56 @@ def full_caches_of_both_versions_work_together(t):
             equal({other('GET', 'last') for other in clients}, {b'%d' % id(c)})
         true(int(cluster.nodes[3].info('stats')['evicted_keys']) > 0, 'the old node evicts')
         true(b'invalid message' not in cluster.nodes[3].log(), cluster.nodes[3].log_tail())
+
+
+class CacheLoad(NodeThreads):
+    """Fills each node, makes lists, and invalidates entries. `turns` has the numbers that were answered in full."""
+
+    def __init__(self, cluster):
+        super().__init__(cluster)
+        self.turns = {node: [] for node in cluster.nodes}
+
+    def wait(self, count):
+        def are_done():
+            self.raise_failure()
+            return all(len(self.turns[node]) >= wanted[node] for node in wanted)
+        wanted = {node: len(turns) + count for node, turns in self.turns.items()}
+        wait_until(are_done, 120, 'each node has answered %d turns' % count)
+
+    def _run(self, node):
+        turn = 0
+        while self.running:
+            turn += 1
+            name = '%d:%d' % (node, turn)
+            commands = [*(('SET', 'fill:%s:%d' % (name, i), 'x' * 4000) for i in range(20)),
+                        ('RPUSH', 'list:' + name, 'a', 'b', 'c'), ('SET', 'page:' + name, 1), ('DEL', 'page:' + name)]
+            try:
+                with self.cluster.nodes[node].conn() as c:
+                    if all(kind != '-' for kind, _ in c.pipeline(commands)):
+                        self.turns[node].append(turn)
+            except (OSError, EOFError):     # it is being replaced
+                pass
+            time.sleep(0.02)
+
+
+@suite.test
+def a_full_cache_rolls_under_load(t):
+    with Cluster(t, 3, [*DURABLE, '--maxmemory', '12mb', '--maxmemory-policy', 'allkeys-lru'],
+                 binary=released_server(LAST)) as cluster:
+        with CacheLoad(cluster) as load:
+            load.wait(60)
+            true(int(cluster.nodes[1].info('stats')['evicted_keys']) > 0, 'it is full')
+            for s in cluster.nodes.values():
+                replace(s, t.options.server)
+                load.wait(15)
+        cluster.settle()
+        names = ['%d:%d' % (node, turn) for node, turns in load.turns.items() for turn in turns]
+        for node, s in cluster.nodes.items():
+            with s.conn() as c:
+                equal(c('EXISTS', *('page:' + name for name in names)), 0)
+                equal({b' '.join(c('LRANGE', 'list:' + name, 0, -1)) for name in names}, {b'', b'a b c'})
+                true(c('DBSIZE') > 1000, 'it has kept its keys')
+            true(b'invalid message' not in s.log(), s.log_tail())
 
 
 @suite.test
