@@ -175,8 +175,8 @@ void crdt_export_summary(const struct crdt *crdt, struct buffer *out);
 void crdt_export_key(struct crdt *crdt, uint8_t db, struct slice key, struct buffer *out);
 
 /* Joins another node's state: its summary, and, as of that moment, each key once whose digests differ, and
- * the records of its queue that this node has not seen. Nothing else may change the partition from begin to end. Loading a snapshot is a repair of an empty
- * partition with all keys. False: no memory, and nothing has begun. */
+ * the records of its queue that this node has not seen. Nothing else may change the partition from begin
+ * to end. Loading a snapshot is a repair of an empty partition. False: no memory, and nothing has begun. */
 bool crdt_repair_begin(struct crdt *crdt, struct slice bytes); /* a CRDT_SUMMARY */
 void crdt_repair_key(struct crdt *crdt, struct slice bytes);   /* a CRDT_KEY */
 void crdt_repair_end(struct crdt *crdt);

@@ -6,8 +6,8 @@
  *     a dot                                 a string of one write, whose expiry time has the same dot
  *     | flags | expiry time | own cell |    anything else
  *
- * Without an item, the expiry time is in the note, or else in the queue. A change that only removes elements keeps the
- * length of the metadata, so the item does not move under a mutator that still reads it. */
+ * Without an item, the expiry time is in the note, or else in the queue. A change that only removes
+ * elements keeps the length of the metadata, so the item does not move under a mutator that reads it. */
 #include "crdt/partition/large/removed.h"
 
 #include "crdt/partition/queue/queue.h"

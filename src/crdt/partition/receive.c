@@ -83,7 +83,7 @@ void receive_key(struct open_key *k, const struct change *change, const struct v
         k->meeting.mine = (struct unseen){k->queued.deleted, CELL_TOMBSTONE, ITEM_STRING};
     const bool is_absorbed = UNLIKELY(key_is_freed(k)) && freed_absorb_change(k, change);
     const bool is_in_doubt = may_have_evicted(k, change);
-    /* The writer of the WAL may still have known the key to be emptied. If it missed the change, it says so. */
+    /* The WAL's writer may still have known the key to be emptied. If it missed the change, it says so. */
     const bool spares_part = crdt->is_replaying && !queue_files_are_seen(crdt, &(struct vector){0});
     const bool has_gap =
         k->note.is_behind ||

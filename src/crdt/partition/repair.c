@@ -5,7 +5,7 @@
  *     key       | db | key | flags | expiry time | [ behind ] | [ missing ] | named cells |
  *
  * In place of `queue`, 0.5.0 has a vector that covers any removal, and hashes of keys, none of which is 0. It
- * reads `queue` that way, which does no harm. Its own summaries count as having their whole vector as floor. */
+ * reads `queue` that way, which does no harm. The floor of its own summaries is their whole vector. */
 #include "crdt/partition/observe.h"
 
 #include "base/mutant.h"

@@ -1,5 +1,5 @@
-/* The queue (crdt/partition/queue/queue.h), gaps (evicted.c) and placeholders (doubt/freed.h), step by step. Each
- * story is played with the records in memory, and with all of them in files. */
+/* The queue (queue/queue.h), gaps (evicted.c) and placeholders (doubt/freed.h), step by step.
+ * Each story is played with the records in memory, and with all of them in files. */
 #include "crdt_show.h"
 
 #include "store/hidden.h"

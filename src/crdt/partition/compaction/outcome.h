@@ -1,8 +1,8 @@
 /* WAL records of what compaction has dropped from a key while a member was away or silent.
  *
- * That member's late changes depend on it: a renewal finds the expired key or does not, and an edit
- * goes before a folded one or is lost. A replay must drop the same state between the same two changes, so it decides
- * nothing of this by itself. The writer records each key that it has changed:
+ * That member's late changes depend on it: a renewal finds the expired key or does not, and an edit goes
+ * before a folded one or is lost. A replay must drop the same state between the same two changes, so it
+ * decides nothing of this by itself. The writer records each key that it has changed:
  *
  *     OUTCOME   | forgotten u64 | key |              all that is left of it, or as a part the changed cells
  *     FOLD      | silent u64 | stable | name |       a long string, whose edits the replay folds again
