@@ -8,7 +8,7 @@ import resource
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import Cluster, at_once, number  # noqa: E402
+from cluster import Cluster, at_once, direct_members, number  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from peaks import LIMIT_MB, MemoryGroup, check_peak, starved  # noqa: E402
 import resp  # noqa: E402
@@ -118,27 +118,46 @@ def many_clients(server, count):
 
 
 @suite.test
+def sockets_beyond_their_allowance_count_as_data(t):
+    """The allowance is 9 MB, or 4,608 sockets."""
+    def other_bytes():
+        info = server.info('memory')
+        return int(info['used_memory']) - int(info['mem_clients_normal'])
+
+    server = t.start(['--maxmemory', '32mb'], shards=1)
+    before = other_bytes()
+    with many_clients(server, 4500):
+        wait_until(lambda: int(server.info()['connected_clients']) > 4500, 60, 'they are accepted')
+        true(other_bytes() < before + MB, 'these are in the pool')
+        with many_clients(server, 1500):
+            wait_until(lambda: other_bytes() > before + 2 * MB, 60, 'the others count')
+    wait_until(lambda: other_bytes() < before + MB, 60, 'they have gone')
+
+
+@suite.test
 def the_kernel_kills_no_member_at_the_advised_limit(t):
     """A cgroup also counts page tables and sockets. The node gets the requests of all clients at once."""
     limit_mb = 64
     with MemoryGroup(int(1.25 * limit_mb + 32 + limit_mb / 4)) as group:
-        def prepare(node, server):
-            server.prefix = group.prefix if node == 1 else []
-
+        members = [t.start([*CACHE, '--maxmemory', limit_mb * MB, *args], start=False)
+                   for args in direct_members(2).values()]      # a relay cannot run beside so many sockets
+        server, peer = members
+        server.prefix = group.prefix
         try:
-            with Cluster(t, 2, [*CACHE, '--maxmemory', limit_mb << 20], prepare=prepare) as cluster:
-                server = cluster.nodes[1]
-                overwrite(server, [4000], limit_mb)
-                with cluster.nodes[2].suspended():
-                    overwrite(server, [1500], limit_mb // 2)
-                with many_clients(server, 3000) as clients:
-                    for size in 200, 800, 3000:
-                        with server.suspended():
-                            for i, c in enumerate(clients):
-                                c.send([('SET', '%d:%d' % (size, i), VALUE[:size], 'GET')])
-                        equal({c.read()[1] for c in clients}, {None})
-                wait_replicated(cluster)
-                check_peak(server, 'in a cgroup', limit_mb / 4, limit_mb)
+            at_once(lambda member: member.start(), members)
+            cluster = Cluster.of(*members)
+            cluster.settle()
+            overwrite(server, [4000], limit_mb)
+            with peer.suspended():
+                overwrite(server, [1500], limit_mb // 2)
+            with many_clients(server, 3000) as clients:
+                for size in 200, 800, 3000:
+                    with server.suspended():
+                        for i, c in enumerate(clients):
+                            c.send([('SET', '%d:%d' % (size, i), VALUE[:size], 'GET')])
+                    equal({c.read()[1] for c in clients}, {None})
+            wait_replicated(cluster)
+            check_peak(server, 'in a cgroup', limit_mb / 4, limit_mb)
             t.stop_all()
         finally:
             equal(group.kills(), 0, 'processes that the kernel has killed')
