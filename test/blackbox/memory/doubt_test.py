@@ -79,14 +79,9 @@ def a_long_split_loses_no_push_to_a_queue_without_a_ttl(t):
             split(cluster)
             free_expired(one, '{t}page')
             equal(run(one, 'LPOP {t}queue') + run(two, 'RPUSH {t}queue second'), [b'old', 2])
-
-            def has_compacted():
-                if run(one, 'DEBUG WHY {t}queue')[0].endswith(b'settled'):
-                    return True
-                if number(cluster, 1, 'unsettled_bytes') < 2 << 20:
-                    cluster.overflow_metadata(1)
-                return False
-            wait_until(has_compacted, 60, 'node 1 compacts without node 2', 1)
+            cluster.overflow_metadata(1)
+            wait_until(lambda: b'compaction goes on without it' in one.log() and
+                       number(cluster, 1, 'unsettled_bytes') < 1 << 20, 60, 'node 1 compacts without node 2', 0.1)
             cluster.network.heal()
             wait_until(lambda: run(one, 'LRANGE {t}queue 0 -1') == [[b'second']], 60, 'the push arrives')
             run(one, 'RPUSH {t}queue third')
