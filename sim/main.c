@@ -48,6 +48,7 @@ static const char usage[] =
     "  --home               a preset for home keys\n"
     "  --sites              a preset for sites, with a delay and a limited rate between them\n"
     "  --caching            a preset for client-side caching, on one node or three\n"
+    "  --renames            a preset in which a repair's source dies amid moves between tags\n"
     "  --memory             a preset with many keys, which checks the peak memory of each node\n"
     "  --lifecycle          a preset for what operators do to a whole cluster, in every topology\n"
     "  --plain              a preset with nothing on, for scenarios\n"
@@ -150,6 +151,7 @@ enum option_key {
     OPTION_SITES,
     OPTION_CACHING,
     OPTION_MEMORY,
+    OPTION_RENAMES,
     OPTION_LIFECYCLE,
     OPTION_HOME,
     OPTION_SCENARIO,
@@ -201,6 +203,7 @@ static const struct option long_options[] = {{"seed", 1, 0, OPTION_SEED},
                                              {"sites", 0, 0, OPTION_SITES},
                                              {"caching", 0, 0, OPTION_CACHING},
                                              {"memory", 0, 0, OPTION_MEMORY},
+                                             {"renames", 0, 0, OPTION_RENAMES},
                                              {"lifecycle", 0, 0, OPTION_LIFECYCLE},
                                              {"home", 0, 0, OPTION_HOME},
                                              {"scenario", 1, 0, OPTION_SCENARIO},
@@ -365,6 +368,7 @@ static void take_option(struct hunt_options *hunt, int key)
     case OPTION_SITES: plan->preset = preset_find("sites"); break;
     case OPTION_CACHING: plan->preset = preset_find("caching"); break;
     case OPTION_MEMORY: plan->preset = preset_find("memory"); break;
+    case OPTION_RENAMES: plan->preset = preset_find("renames"); break;
     case OPTION_LIFECYCLE: plan->preset = preset_find("lifecycle"); break;
     case OPTION_HOME: plan->preset = preset_find("home"); break;
     case OPTION_SET: add_setting(plan, "%s", optarg); break;

@@ -45,7 +45,8 @@ WAYS = ['--theme reshard', '--theme crowd', '--theme memory', '--theme litmus', 
         '--theme reshard --workload node,connection,string,key,list',
         '--theme crowd --workload node,append,string,key,set', '--theme reshard --only process',
         '--theme memory --only memory --only client', '--log always', '--log everysec', '--log saves',
-        '--doctor incident', '--doctor healthy', '--archive', '--caching', '--home', '--spread', '--mixed']
+        '--doctor incident', '--doctor healthy', '--archive', '--caching', '--home', '--spread', '--mixed',
+        '--renames']
 
 Outcome = collections.namedtuple('Outcome', 'killer seconds tail status')  # killer None: every oracle held
 

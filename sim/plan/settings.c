@@ -55,6 +55,11 @@ static const struct preset presets[] = {
      "causal=no,no,no,yes log=none,saves,everysec,always archive=no,no,no,yes backups=no,yes,save-rdb "
      "repeats=none,none,import,move pubsub=no,yes grace_ms=0-2000 round_ms=8000 faults=2-5 gap_ms=500-4000",
      "rounds=3"},
+    {"renames",
+     "renames=steady,steady,steady,restart,endless nodes=2,2,3 shards=1-3 backlog_kb=32-256 "
+     "log=everysec,always "
+     "witness=no,no,no,yes preempt=0,1-10 round_ms=0",
+     ""},
     {"lifecycle",
      "loads=0,2-4,2-4 named=no,yes "
      "cluster=yes,yes,yes,yes,yes,no nodes=3,3,3,3,2,4 spares=0,0,1 shards=1-2 factor=0,0,2 "

@@ -21,8 +21,9 @@
  * learnt from frames, or from a counted report. WAIT and session tokens go by complete positions. They are
  * not stored: after a start they come from the first counted report.
  *
- * Bounds: the logs and the side tables share `cluster-backlog-size`. Frames that shards have not applied stop
- * the reading of links; if that lasts, their waiting changes are dropped, and a repair brings them.
+ * Bounds: the logs and the side tables share `cluster-backlog-size`. Frames that shards have not applied slow
+ * down the peers' clients (stream/credit.c), and then stop the reading of links; if that lasts, their waiting
+ * changes are dropped, and a repair brings them.
  *
  * Tests: test/unit/cluster/cluster_*_test.c, test/blackbox/cluster/cluster_test.py, the simulator. */
 #ifndef WEFT_CLUSTER_CLUSTER_H
@@ -87,13 +88,14 @@ struct cluster_partition {
     struct crdt *crdt;
     struct hot_table *hot_table; /* its keys of which other nodes have copies; or NULL */
     struct followed_image *images;
-    uint64_t last_dot;          /* of this node's last change; 0: none, or it could not be sent */
-    uint64_t tie;               /* see repair/pass.c; or 0 */
-    uint32_t sequence;          /* of its last entry in a lane */
-    bool is_active;             /* loading has ended */
-    bool is_compacting;         /* a pass is under way */
-    struct frame_batch *queues; /* the batches that wait, in one queue for each origin */
-    uint32_t drop_round, members_round;
+    uint64_t last_dot;           /* of this node's last change; 0: none, or it could not be sent */
+    uint64_t tie, large_tie;     /* see repair/pass.c; or 0 */
+    uint32_t sequence;           /* of its last entry in a lane */
+    bool is_active;              /* loading has ended */
+    bool is_compacting;          /* a pass is under way */
+    struct frame_batch *queues;  /* the batches that wait, in one queue for each origin */
+    _Atomic uint32_t drop_round; /* that it has carried out. The cluster thread reads it too */
+    uint32_t members_round;
     uint64_t records_at_pass;
     int64_t compacts_after_us, compaction_backoff_us;
     struct repair_tree *tree;          /* NULL before its first repair */
@@ -170,9 +172,10 @@ struct cluster_site {
 /* By an origin's alias. */
 struct cluster_position {
     _Atomic uint64_t complete;
-    _Atomic uint64_t exposed; /* clients may have seen so much */
-    _Atomic uint64_t listed;  /* ... and this node's frames name so much of that */
-    _Atomic uint64_t barred;  /* ... or have barriers for so much, which also count in a partial cluster */
+    _Atomic uint64_t exposed;  /* clients may have seen so much */
+    _Atomic uint64_t listed;   /* ... and this node's frames name so much of that */
+    _Atomic uint64_t barred;   /* ... or have barriers for so much, which also count in a partial cluster */
+    _Atomic uint64_t released; /* tied frames up to here may be applied (stream/replog.c) */
 };
 
 /* A problem that an operator should fix (trouble.c). */
@@ -213,6 +216,7 @@ struct cluster {
     struct log_lane lanes[LOG_LANES_MAX];
     struct cluster_shard shards[LOG_LANES_MAX];
     _Atomic uint64_t lanes_used;
+    _Atomic uint64_t spent_bytes;    /* of frames, while there is a `credit_limit` */
     _Atomic uint64_t early_messages; /* that were published before this node served */
     struct shared_bitmap changed;    /* partitions, since they were last collected */
     struct inbox parcels, meetings;
@@ -272,6 +276,7 @@ struct cluster {
     _Atomic uint64_t first_exchange;    /* receivers with a lower number are cancelled */
     _Atomic uint64_t joinable_exchange; /* tied exchanges up to this number may join (repair/pass.c) */
     _Atomic bool has_full_lane;         /* a shard's writes wait for the next frame */
+    _Atomic uint64_t credit_limit;      /* writes wait from these `spent_bytes` on (stream/credit.c); or 0 */
     _Atomic uint64_t common_position;   /* of this origin: all members have had it at some time */
     struct cluster_position positions[ORIGINS_MAX];
     struct causal_shared causal;

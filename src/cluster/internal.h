@@ -48,6 +48,8 @@ struct replog {
     bool has_overflowed;          /* its last frame that went was one that a member lacked */
     struct bitmap256 overflowed;  /* the partitions of such frames, if there are far peers */
     uint64_t received;            /* no frame up to here will be taken any more */
+    uint64_t unbroken;            /* frames lead from `complete` up to here, and need no repair */
+    uint64_t held;                /* the last tied frame that was not released when it arrived */
     uint64_t messages_from;       /* the first position whose pub/sub messages are delivered; 0: unknown */
     bool doubts_messages;         /* that is from a relay, which may lag: none are delivered yet */
     uint64_t exposed, listed;     /* as in struct cluster_position, at this node's last cut */
@@ -176,6 +178,12 @@ struct cluster_link {
     uint64_t question, fresh_round;  /* LINK_ASK_ROUND, and its answer or 0 */
     bool was_catching_up;
     uint32_t told_patterns; /* the version of home/view.h */
+    struct link_credit {
+        uint64_t limit;         /* of `spent_bytes`, by the peer's grants; 0: none */
+        int64_t lapses_us;      /* when that ends */
+        bool is_paced;          /* this node's last word to the peer was a grant, or a pause */
+        int64_t pause_until_us; /* that this node has asked for */
+    } credit;                   /* stream/credit.c */
     struct wal_sync_link sync;
     struct condition_notice told_condition, peer_condition;
     struct departure_notice told_departure, peer_departure;
@@ -257,9 +265,10 @@ struct repair_pass {
     struct bitmap256 parked;        /* staged, and waiting to be refreshed */
     struct bitmap256 wanted;        /* of `todo`: the peer has kept keys that were evicted here */
     unsigned exchanges;             /* that have ended well */
-    unsigned overtaken;             /* times in a row that a tie was newer than the report under check */
+    bool is_overtaken;              /* what is staged has been refreshed for a newer tie */
     uint64_t tie;                   /* the newest of the staged exchanges */
     int64_t began_us, refreshed_us;
+    int64_t may_pause_us; /* from then on it may ask its source to pause its writes */
 };
 
 struct cluster_thread {
@@ -300,6 +309,7 @@ struct cluster_thread {
     /* frames */
     struct replog *logs[ORIGINS_MAX], *all_logs, *own;
     size_t log_bytes, unapplied_bytes;
+    uint64_t applied_bytes, fetched_bytes; /* since the start: of peers' frames; of replies to repairs */
     int64_t dropped_us;
     uint64_t cutting;             /* the epoch that is being taken; 0: none */
     int64_t cut_us, interval_us;  /* the time of its last frame, and the time between two */
@@ -307,6 +317,7 @@ struct cluster_thread {
     /* this node's reports */
     struct vector_report *draft; /* scratch memory */
     bool is_collecting, wants_round;
+    bool began_with_data; /* by the first one */
     uint64_t round;
     int64_t round_clock_ms, changed_us;
     struct roster roster;
@@ -326,6 +337,7 @@ struct cluster_thread {
     struct causal_order *causal;
     struct clock_state *clock;
     struct condition_state *condition;
+    struct credit_state *credit;
     struct departure_state *departure;
     struct eviction_state *eviction;
     struct feeds_state *feeds;
@@ -437,6 +449,10 @@ unsigned retire_listed_max(const struct cluster_thread *t);     /* ended origins
 void subscribers_send(struct cluster_link *link, struct link_follow *follow); /* if anything is due */
 void subscribers_end_follow(struct link_follow *follow);
 
+/* ---- stream/credit.c ---- */
+void credit_pause(struct cluster_link *link); /* asks the peer to hold its writes for a moment */
+void credit_end_pause(struct cluster_link *link);
+
 /* ---- stream/withheld.c ---- */
 void withheld_begin(const struct cluster_link *link, struct link_follow *follow); /* after a gap */
 struct bitmap256 withheld_partitions(const struct cluster_link *link, struct link_follow *follow);
@@ -459,6 +475,11 @@ static inline struct frame *replog_at(const struct replog *log, size_t index)
 bool replog_append(struct cluster_thread *t, struct replog *log, struct frame *frame);
 void replog_deliver(struct cluster_thread *t, struct frame *frame); /* to the partitions' inboxes */
 void replog_raise_complete(struct cluster_thread *t, struct replog *log, uint64_t position);
+/* How far its frames lead on from a position, without a gap, a dropped batch or an unapplied barrier. */
+uint64_t replog_reach(const struct replog *log, uint64_t position);
+/* All up to the position is here, or is being merged. Releases the tied frames that lead on from it. */
+void replog_release(struct cluster_thread *t, struct replog *log, uint64_t position);
+uint64_t replog_input_limit(const struct cluster_thread *t); /* bytes that may wait; then the links pause */
 /* Up to here all members have it complete. */
 uint64_t replog_everywhere(const struct cluster_thread *t, const struct replog *log);
 /* Drops the frames that were made or have arrived by then. False: some have still to be applied. */
@@ -494,6 +515,7 @@ size_t routes_kept_bytes(const struct cluster_thread *t);
 void repair_pass_begin(struct cluster_thread *t, struct cluster_link *link,
                        const struct membership_effect *effect);
 void repair_pass_cancel(struct cluster_thread *t);
+bool repair_is_first_copy(const struct cluster_thread *t); /* it is getting partitions that it has not had */
 void repair_pass_deliver(struct cluster_thread *t, struct parcel *parcel); /* to its partition */
 void repair_pass_interrupt(struct cluster_thread *t, bool may_resume); /* with the next link to its source */
 void repair_pass_restart(struct cluster_thread *t); /* for the peer's newest report; what is staged stays */

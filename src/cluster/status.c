@@ -163,7 +163,8 @@ static void status_publish_lag(struct cluster_thread *t)
         atomic_store(&member->is_linked, is_linked);
         atomic_store(&member->acked, t->own->acked[node]); /* before it looks who waits */
     }
-    if (everywhere > atomic_load_explicit(&cluster->common_position, memory_order_relaxed))
+    const bool knows_members = t->status->state == MEMBERSHIP_SERVING;
+    if (knows_members && everywhere > atomic_load_explicit(&cluster->common_position, memory_order_relaxed))
         atomic_store_explicit(&cluster->common_position, everywhere, memory_order_relaxed);
     atomic_store_explicit(&cluster->backlog_bytes, t->log_bytes, memory_order_relaxed);
     uint64_t waiters =

@@ -39,7 +39,7 @@ KINDS = [
     ('--home', 500), ('--home --twice', 5), ('--home --full', 10),
     ('--sites', 500), ('--sites --twice', 5),
     ('--caching --nodes 1', 1000), ('--caching --nodes 3', 500), ('--caching --twice', 10),
-    ('--memory --set backups=no', 40),
+    ('--memory --set backups=no', 40), ('--renames', 100),
     ('--lifecycle', 300), ('--lifecycle --set loads=2 --set repeats=none --twice', 5),
 ]
 # By default, and with --full. A share of these must be right, not each seed. `make doctor` plays a thousand of each.

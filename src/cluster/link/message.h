@@ -80,6 +80,7 @@ enum link_message {
     LINK_PARCELS_RESUME, /* repair/route.c */
     LINK_PARCELS_RECEIVED,
     LINK_REPAIRING, /* stream/withheld.c */
+    LINK_CREDIT,    /* stream/credit.c */
 };
 
 /* A short iteration (protocols.h) is enough for these. */

@@ -57,12 +57,13 @@ struct parcel {
     uint32_t last_alias;        /* of `route`, when it arrived */
     enum parcel_kind kind;
     uint16_t partition;
-    bool is_optional; /* PARCEL_OPEN: it is for anti-entropy. PARCEL_ABORT: the source only declines that */
+    bool is_optional; /* PARCEL_OPEN, PARCEL_REPLY: for anti-entropy. PARCEL_ABORT: it only declines that */
     bool needs_idle;  /* PARCEL_COMPARE: the partition was chosen because both reports had the same vector, */
     uint64_t idle_digest; /* ... and this is the digest of the source's */
     /* PARCEL_START, PARCEL_COMPARE: the exchange avoids keeping these waiting for a round trip. */
     bool yields_to_clients;
-    uint64_t tie; /* PARCEL_REPLY, PARCEL_STAGED: see pass.c; or 0 */
+    bool is_first_copy; /* PARCEL_START, PARCEL_OPEN: only large operations count as ties */
+    uint64_t tie;       /* PARCEL_REPLY, PARCEL_STAGED: see pass.c; or 0 */
     size_t len;
     char bytes[];
 };

@@ -9,26 +9,33 @@
  * until all partitions that lack something of the report have theirs, and they are merged together. On a
  * causal node all are staged (causal/causal.h). Elsewhere only those with a *tie* are.
  *
- * A tie protects a large operation on several partitions (stream/shard/bulk.c), such as a RENAME. If a node
- * merged only the removal and passed that on, the value would be lost with the source. So the source marks
- * these partitions with the operation's position in its stream, until the receiver or all members have
- * acknowledged that position. Only a report from that position on names all of them. If the report is older,
- * the staged exchanges are repeated for a newer one. */
+ * A tie protects an operation on several partitions, such as a RENAME. If a node merged only the removal, the
+ * value would be lost with the source. So the source marks these partitions with the operation's position in
+ * its stream, until the receiver or all members have acknowledged that position. What it has loaded or got by
+ * a repair counts as one such operation. The staged exchanges bring all that the report under check names.
+ * They are merged once this node also holds the frames from that report up to their newest tie.
+ *
+ * If frames are missing there, or name a large operation (stream/shard/bulk.c), the exchanges are refreshed
+ * for a newer report. If that does not help, the source is asked to pause its writes (stream/credit.c).
+ *
+ * A node's first copy of a partition has nothing to protect. It waits only for the ties of large operations,
+ * of which it could pass on a half long before the other members have them. */
 #include "cluster/internal.h"
 
 #include <inttypes.h>
 
 #include "crdt/lattice/vector.h"
 
-#define EXCHANGES_LEAST   16 /* at a time, unless much is staged */
-#define WINDOW_BYTES_MAX  (32 << 20)
-#define IDLE_ROUNDS       3
-#define CACHE_KEYS_MOST   2000 /* in one turn, */
-#define CACHE_KEYS_LEAST  8    /* counting so many more for each partition, which its peer may have */
-#define CACHE_US_PER_BYTE 50   /* 20 KB a second from each peer */
-#define WANTED_TRIES      8
-#define OVERTAKEN_MAX     3       /* refreshes in a row for a newer tie */
-#define REFRESH_US        5000000 /* of staged exchanges, well before their sources give up */
+#define EXCHANGES_LEAST    16 /* at a time, unless much is staged */
+#define WINDOW_BYTES_MAX   (32 << 20)
+#define IDLE_ROUNDS        3
+#define CACHE_KEYS_MOST    2000 /* in one turn, */
+#define CACHE_KEYS_LEAST   8    /* counting so many more for each partition, which its peer may have */
+#define CACHE_US_PER_BYTE  50   /* 20 KB a second from each peer */
+#define WANTED_TRIES       8
+#define PAUSE_GAP_LEAST_US 3000000 /* between two pauses of a source's writes */
+#define PAUSE_GAP_MOST_US  60000000
+#define REFRESH_US         5000000 /* of staged exchanges, well before their sources give up */
 
 /* What outlasts a pass. */
 struct repair_state {
@@ -239,6 +246,11 @@ static void take_parcels(struct cluster_thread *t)
 
 /* ---- the pass ---- */
 
+bool repair_is_first_copy(const struct cluster_thread *t)
+{
+    return t->spread.has_started ? !bitmap_covers(t->spread.serves, t->spread.takes) : !t->began_with_data;
+}
+
 /* False: no memory. */
 static bool start_exchange(struct cluster_thread *t, unsigned p)
 {
@@ -247,6 +259,7 @@ static bool start_exchange(struct cluster_thread *t, unsigned p)
                                           (uint16_t)p, ++t->exchanges, SLICE(""));
     if (!parcel) return false;
     parcel->yields_to_clients = link_is_long(pass->link);
+    parcel->is_first_copy = !pass->is_anti_entropy && repair_is_first_copy(t);
     const struct vector_report *theirs = pass->link->log->report;
     parcel->needs_idle = pass->is_anti_entropy && !bitmap_has(&pass->wanted, p);
     if (parcel->needs_idle && theirs)
@@ -335,31 +348,51 @@ struct vector_report *repair_pass_staged_report(const struct cluster_thread *t)
     return bitmap_covers(pass->tried, shared_load(&check->todo)) ? report : NULL;
 }
 
-/* A source that makes one large operation after another must not keep this node's partitions as they are. */
+/* A partition that has yet to drop its waiting batches would break the stream after it was found whole. */
+static bool is_dropping(const struct cluster *cluster)
+{
+    const uint32_t round = atomic_load(&cluster->drop_round);
+    for (unsigned p = 0; p < PARTITION_COUNT; p++)
+        if (atomic_load(&cluster->partitions[p].drop_round) != round) return true;
+    return false;
+}
+
+/* The pauses get rarer, so that a line which is too slow for them does not keep stopping clients. */
+static void refresh_for_tie(struct cluster_thread *t)
+{
+    struct repair_pass *pass = &t->repair;
+    if (pass->is_overtaken && t->now_us >= pass->may_pause_us) {
+        const int64_t gap_us = PAUSE_GAP_LEAST_US + t->now_us - pass->began_us;
+        pass->may_pause_us = t->now_us + (gap_us < PAUSE_GAP_MOST_US ? gap_us : PAUSE_GAP_MOST_US);
+        credit_pause(pass->link);
+    }
+    pass->is_overtaken = true;
+    repair_pass_restart(t);
+}
+
 static void join_tied(struct cluster_thread *t)
 {
     struct repair_pass *pass = &t->repair;
     const struct vector_report *report = repair_pass_staged_report(t);
-    if (!report) return;
-    const struct replog *log = pass->link->log;
-    if (pass->tie > vectors_own_position(report)) {
-        if (!log->report || pass->tie > vectors_own_position(log->report)) return;
-        if (++pass->overtaken <= OVERTAKEN_MAX) {
-            repair_pass_restart(t);
-            return;
-        }
-        cluster_notify(t, log->node, CONFIG_LOG_WARNING,
-                       "Large commands on node %u follow each other faster than they are repaired, so this "
-                       "node merges a part of the last ones before it has the rest",
-                       log->node);
+    if (!report || is_dropping(t->shared)) return;
+    struct replog *log = pass->link->log;
+    const uint64_t position = vectors_own_position(report);
+    /* 0.5.0 cannot pause, and ties only large operations. These must not keep its writes away for ever. */
+    const bool can_wait = pass->link->protocol >= PROTOCOL_0_6 || !pass->is_overtaken;
+    if (pass->tie > replog_reach(log, position) && can_wait && !MUTANT(join_precedes_tie)) {
+        if (log->report && pass->tie <= vectors_own_position(log->report)) refresh_for_tie(t);
+        return;
     }
     atomic_store(&t->shared->joinable_exchange, t->exchanges);
     /* The next report then waits for all these joins, so that it names all of the operation for others. */
     shared_merge(&t->shared->changed, pass->staged);
     cluster_visit(t, pass->staged);
+    replog_release(t, log, position); /* a visit joins before it applies or drops anything */
+    credit_end_pause(pass->link);
     pass->running = pass->staged;
     pass->staged = (struct bitmap256){0};
-    pass->tie = pass->overtaken = 0;
+    pass->tie = 0;
+    pass->is_overtaken = false;
 }
 
 static bool catch_up(struct cluster_thread *t)

@@ -15,9 +15,10 @@
 
 #include "base/mark.h"
 
-#define KIND_IS_OPTIONAL 0x80U
-#define KIND_HAS_TIE     0x40U
-#define ACK_BYTES        (128U << 10) /* are worth an acknowledgement before the next tick */
+#define KIND_IS_OPTIONAL   0x80U
+#define KIND_HAS_TIE       0x40U
+#define KIND_IS_FIRST_COPY 0x20U        /* since PROTOCOL_0_6 */
+#define ACK_BYTES          (128U << 10) /* are worth an acknowledgement before the next tick */
 
 struct routes {
     struct parcel_route *first; /* those that are not closed, with a reference each */
@@ -74,16 +75,27 @@ static void drop_replies(struct parcel_route *route, uint64_t exchange)
     }
 }
 
+/* Anti-entropy merges at once, which it may do only if the receiver has the frames up to the tie. */
+static bool awaits_frames(const struct cluster_link *link, const struct parcel *parcel)
+{
+    for (unsigned i = 0; parcel->is_optional && i < link->follow_count; i++)
+        if (link->follows[i].log == link->thread->own) return parcel->tie > link->follows[i].position;
+    return false;
+}
+
 static void send_parcels(struct cluster_link *link)
 {
     struct parcel_route *route = link->route;
     if (!route->waiting.first || !route->is_flowing || !link_has_room(link, CHANNEL_STREAM)) return;
     const size_t enough = buffer_len(&link->out) + link_batch_bytes(&link->queues);
     while (route->waiting.first && buffer_len(&link->out) < enough) {
+        if (awaits_frames(link, parcel_of(route->waiting.first))) return;
         struct parcel *parcel = end_wait(route);
+        const bool is_first_copy = parcel->is_first_copy && link->protocol >= PROTOCOL_0_6;
         const size_t begun = peer_message_begin(link, LINK_PARCEL);
         write_byte(&link->out, parcel->kind | (parcel->is_optional ? KIND_IS_OPTIONAL : 0) |
-                                   (parcel->tie ? KIND_HAS_TIE : 0));
+                                   (parcel->tie ? KIND_HAS_TIE : 0) |
+                                   (is_first_copy ? KIND_IS_FIRST_COPY : 0));
         write_byte(&link->out, parcel->partition);
         write_varint(&link->out, parcel->exchange);
         if (parcel->tie) write_varint(&link->out, parcel->tie);
@@ -97,7 +109,7 @@ static void send_parcels(struct cluster_link *link)
 static void receive_parcel(struct cluster_link *link, struct reader *reader)
 {
     const uint8_t first = read_byte(reader);
-    const enum parcel_kind kind = first & ~(KIND_IS_OPTIONAL | KIND_HAS_TIE);
+    const enum parcel_kind kind = first & ~(KIND_IS_OPTIONAL | KIND_HAS_TIE | KIND_IS_FIRST_COPY);
     const uint16_t partition = read_byte(reader);
     const uint64_t exchange = read_varint(reader);
     const uint64_t tie = first & KIND_HAS_TIE ? read_varint(reader) : 0;
@@ -111,7 +123,9 @@ static void receive_parcel(struct cluster_link *link, struct reader *reader)
     }
     parcel->last_alias = link->last_alias;
     parcel->is_optional = first & KIND_IS_OPTIONAL;
-    parcel->tie = tie;
+    parcel->is_first_copy = first & KIND_IS_FIRST_COPY;
+    parcel->tie = parcel->is_optional && tie <= link->log->unbroken ? 0 : tie;
+    if (kind == PARCEL_REPLY) link->thread->fetched_bytes += bytes.len;
     link->route->received++;
     link->route->unacked_bytes += sizeof *parcel + bytes.len;
     if (kind == PARCEL_CANCEL) drop_replies(link->route, exchange);

@@ -155,6 +155,14 @@ static bool is_lane_full(const struct peers_shard *own)
            atomic_load(&own->cluster->epochs.now) == own->unframed_position;
 }
 
+/* A peer has granted no further byte (stream/credit.c). */
+static bool lacks_credit(struct cluster *cluster, uint64_t spent_bytes)
+{
+    const uint64_t limit = atomic_load_explicit(&cluster->credit_limit, memory_order_relaxed);
+    return UNLIKELY(limit != 0) &&
+           atomic_fetch_add(&cluster->spent_bytes, spent_bytes) + spent_bytes + 1 >= limit;
+}
+
 static void end_lane(struct peers_shard *own)
 {
     struct cluster *cluster = own->cluster;
@@ -174,6 +182,7 @@ static void end_lane(struct peers_shard *own)
     if (session) session->told = position;
     own->unframed_bytes = own->added_bytes + (position == own->unframed_position ? own->unframed_bytes : 0);
     own->unframed_position = position;
+    if (lacks_credit(cluster, own->added_bytes)) backpressure_raise(own->shard, QUEUE_FRAMES);
     own->added_bytes = 0;
     if (LIKELY(!is_lane_full(own))) return;
     backpressure_raise(own->shard, QUEUE_FRAMES);
@@ -200,21 +209,40 @@ static void client_was_served(struct shard *shard, struct session *session)
     session->told = peers_own_position(own->cluster);
 }
 
+/* After an operation on several partitions has ended in the lane: see repair/pass.c. */
+static void tie_partitions(struct peers_shard *own)
+{
+    const uint64_t position = atomic_load(&own->cluster->shards[shard_index(own->shard)].position);
+    if (MUTANT(move_is_untied)) return;
+    for (int p = bitmap_next(&own->changed, 0); p >= 0; p = bitmap_next(&own->changed, (unsigned)p + 1)) {
+        own->cluster->partitions[p].tie = position;
+        if (own->is_bulk) own->cluster->partitions[p].large_tie = position;
+    }
+}
+
 static void commit(struct shard *shard, void *state)
 {
     struct peers_shard *own = state;
+    unsigned count = 0, last = 0;
     struct session *session = dispatch_current_session(shard);
     for (unsigned word = 0; word < 4; word++) {
         for (uint64_t bits = own->changed.words[word]; bits; bits &= bits - 1) {
             const unsigned p = word * 64 + (unsigned)__builtin_ctzll(bits);
+            count++;
+            last = p;
             if (session) bitmap_add(&session->written, p);
             crdt_commit(own->cluster->partitions[p].crdt);
             shared_add(&own->cluster->changed, p);
             if (session && session->flags & SESSION_PROXY && session->relay) note_dot(own, session->relay, p);
         }
     }
-    if (UNLIKELY(own->is_bulk)) peers_bulk_seal(own);
+    const bool ties = count > 1 && own->change_bytes;
+    if (UNLIKELY(own->is_bulk))
+        peers_bulk_seal(own);
+    else if (ties)
+        peers_add_entry(own, last, &(struct frame_entry){FRAME_BARRIER, SLICE(""), SLICE("")}, true);
     if (own->lane->is_open) end_lane(own);
+    if (ties) tie_partitions(own);
     if (UNLIKELY(own->is_bulk)) peers_bulk_end(own);
     own->changed = (struct bitmap256){0};
     own->change_bytes = 0;
@@ -433,7 +461,8 @@ static void begin(struct shard *shard)
         shard_set_mode(shard, SHARD_INCOMPLETE, !serves);
     }
     peers_defer_eviction(own);
-    backpressure_set(shard, QUEUE_FRAMES, is_lane_full(own) ? QUEUE_STOPS_CLIENTS : QUEUE_HAS_ROOM);
+    const bool has_no_room = is_lane_full(own) || lacks_credit(cluster, 0);
+    backpressure_set(shard, QUEUE_FRAMES, has_no_room ? QUEUE_STOPS_CLIENTS : QUEUE_HAS_ROOM);
     /* Until then its clock may be far off, and nothing must expire by that: see expire_now_ms(). */
     if (UNLIKELY(!own->has_served)) {
         shard_env(shard)->floor_ms = INT64_MIN;

@@ -134,6 +134,9 @@ enum peers_progress peers_visit(struct peers_shard *own, unsigned p, int64_t unt
         part->is_active = true;
         crdt_set_passive(part->crdt, false);
         peers_add_barrier(own, p);
+        /* All that was loaded counts as tied. An empty partition has no barrier, and so no position. */
+        if (own->is_dirty) part->tie = atomic_load(&cluster->epochs.now);
+        if (MUTANT(loaded_state_is_untied)) part->tie = 0;
         peers_want_ranks(own, p);
     }
     const uint32_t drop_round = atomic_load(&cluster->drop_round);
@@ -152,8 +155,8 @@ enum peers_progress peers_visit(struct peers_shard *own, unsigned p, int64_t unt
     if (UNLIKELY(shared_has(&cluster->spread.drops, p))) progress = peers_drop(own, p);
     const enum peers_progress applied = part->receiver ? PEERS_IDLE : peers_apply(own, p, until_us);
     if (UNLIKELY(drop_round != part->drop_round) && applied != PEERS_MORE) {
-        part->drop_round = drop_round;
         peers_drop_waiting(own, p);
+        part->drop_round = drop_round; /* last: see join_tied() in repair/pass.c */
     }
     if (UNLIKELY(shared_has(&cluster->barriers, p))) {
         peers_add_barrier(own, p);

@@ -256,6 +256,8 @@ static bool check_batch(struct frame *frame, struct slice entries, const struct 
         else
             reader_require(&reader, !has_seen && is_message(entry.bytes));
         if (entry.kind <= FRAME_BARRIER) has_vector = entry.kind == FRAME_CHANGE;
+        if (entry.kind == FRAME_BARRIER && !entry.bytes.len)
+            *(entry.seen.len ? &frame->has_barrier : &frame->is_tied) = true;
         frame->has_messages |= entry.kind >= FRAME_MESSAGE;
     }
     return !reader.failed;

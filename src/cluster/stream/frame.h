@@ -21,7 +21,8 @@
 enum frame_kind {
     FRAME_CHANGE,
     /* Nothing after it is applied before its vector is covered: the origin has got so much by loading or by a
-     * repair. Its bytes may be an eviction notice (crdt/partition/notices.h). */
+     * repair. Its bytes may be an eviction notice (crdt/partition/notices.h). One with neither a vector nor
+     * bytes says that the frame has an operation on several partitions (repair/pass.c). */
     FRAME_BARRIER,
     FRAME_MESSAGE, /* PUBLISH: the channel with its length, then the message */
     FRAME_SHARD_MESSAGE,
@@ -67,6 +68,8 @@ struct frame {
     uint32_t entry_count, batch_count;
     bool is_part; /* it came as a LINK_PART_FRAME */
     bool has_messages;
+    bool has_barrier;            /* other than a notice: it may wait for a repair */
+    bool is_tied;                /* its batches wait until it is `released` (struct cluster_position) */
     bool is_history;             /* its messages are only relayed, not delivered */
     struct frame_batch *batches; /* NULL once it has been applied, and in this node's own */
     _Atomic uint32_t pending;    /* batches that shards still have */

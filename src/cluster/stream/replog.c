@@ -1,7 +1,11 @@
 /* Replication logs: the recent frames of each origin, and how far each origin is complete here.
  *
  * A frame stays until it has been applied here, is complete on all members, and has been sent to all that
- * follow its origin. Beyond `cluster-backlog-size` applied frames go regardless. */
+ * follow its origin. Beyond `cluster-backlog-size` applied frames go regardless.
+ *
+ * A frame is applied by partition. Behind a gap, a dropped batch or a barrier, some partitions may have to
+ * wait for a repair. So there a *tied* frame, which has an operation on several partitions, waits in all of
+ * them. It is then applied or dropped whole. */
 #include "cluster/internal.h"
 
 #include "shard/pubsub/counts.h"
@@ -78,6 +82,38 @@ void replog_deliver(struct cluster_thread *t, struct frame *frame)
     cluster_visit(t, touched);
 }
 
+static bool leads_on(const struct frame *frame, uint64_t position)
+{
+    return frame->after <= position && !atomic_load(&frame->is_damaged);
+}
+
+uint64_t replog_reach(const struct replog *log, uint64_t position)
+{
+    if (position < log->complete) position = log->complete;
+    if (position >= log->received) return position;
+    for (size_t i = replog_find(log, position); i < log->count; i++) {
+        const struct frame *frame = replog_at(log, i);
+        const bool may_wait = frame->has_barrier && atomic_load(&frame->pending); /* before `is_damaged` */
+        if (may_wait || !leads_on(frame, position)) break;
+        position = frame->position;
+    }
+    return position;
+}
+
+void replog_release(struct cluster_thread *t, struct replog *log, uint64_t position)
+{
+    _Atomic uint64_t *released = &t->shared->positions[log->alias].released;
+    const uint64_t before = atomic_load(released);
+    position = log->unbroken = replog_reach(log, position > log->unbroken ? position : log->unbroken);
+    const size_t next = position < log->received ? replog_find(log, position) : log->count;
+    /* A barrier holds up the frames behind it. Its own must be applied to find out whether it is met. */
+    if (next < log->count && leads_on(replog_at(log, next), position))
+        position = replog_at(log, next)->position;
+    if (position <= before) return;
+    atomic_store(released, position);
+    if (log->held > before) cluster_visit(t, bitmap_all());
+}
+
 static void note_names(struct cluster_thread *t, struct replog *log, const struct frame *frame)
 {
     uint16_t alias;
@@ -114,6 +150,10 @@ bool replog_append(struct cluster_thread *t, struct replog *log, struct frame *f
         return true;
     }
     t->unapplied_bytes += frame_bytes(frame);
+    frame->is_tied &= !t->shared->is_causal && !repair_is_first_copy(t);
+    replog_release(t, log, 0);
+    if (frame->is_tied && frame->position > atomic_load(&t->shared->positions[log->alias].released))
+        log->held = frame->position;
     if (!frame->batch_count || t->shared->is_causal) return true;
     cluster_expose(t->shared, log->alias, frame->position); /* before clients can see it */
     replog_deliver(t, frame);
@@ -125,6 +165,10 @@ static void note_applied(struct cluster_thread *t, struct replog *log)
     for (; log->applied < log->count; log->applied++) {
         struct frame *frame = replog_at(log, log->applied);
         if (atomic_load(&frame->pending)) return;
+        if (!atomic_load(&frame->is_damaged))
+            t->applied_bytes += frame->len;
+        else if (frame->after < log->unbroken)
+            log->unbroken = frame->after;
         t->unapplied_bytes -= frame_bytes(frame);
         t->log_bytes -= frame_bytes(frame);
         free(frame->batches);
@@ -286,13 +330,17 @@ static void keep_bound(struct cluster_thread *t)
     }
 }
 
+uint64_t replog_input_limit(const struct cluster_thread *t)
+{
+    const uint64_t allowed = cluster_allowance(t, ALLOWANCE_INPUT);
+    return causal_needs_room(t) || allowed > UNAPPLIED_MAX ? UNAPPLIED_MAX : allowed;
+}
+
 static void steer_input(struct cluster_thread *t)
 {
-    const int64_t most =
-        causal_needs_room(t) ? UNAPPLIED_MAX : (int64_t)cluster_allowance(t, ALLOWANCE_INPUT);
     const int64_t bytes = (int64_t)t->unapplied_bytes + atomic_load(&t->shared->parcel_bytes) +
                           atomic_load(&t->shared->unwritten_bytes);
-    const bool is_crowded = bytes > (most < UNAPPLIED_MAX ? most : UNAPPLIED_MAX) && !t->stop_us;
+    const bool is_crowded = bytes > (int64_t)replog_input_limit(t) && !t->stop_us;
     _Atomic int64_t *crowded_us = &t->shared->crowded_us;
     if (is_crowded != (atomic_load(crowded_us) != 0)) atomic_store(crowded_us, is_crowded ? t->now_us : 0);
     /* A causal node loses the pub/sub messages of the frames that it drops. So it keeps them if most of the
@@ -317,8 +365,10 @@ void replog_step(struct cluster_thread *t)
         goes_on = false;
         for (struct replog *log = t->all_logs; log; log = log->next) goes_on |= advance(t, log);
     }
-    for (struct replog *log = t->all_logs; log; log = log->next)
+    for (struct replog *log = t->all_logs; log; log = log->next) {
+        if (log != t->own && log->unbroken < log->received) replog_release(t, log, 0);
         if (log->applied) trim(t, log);
+    }
     keep_bound(t);
     arrivals_step(t);
     steer_input(t);

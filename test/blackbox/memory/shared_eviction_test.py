@@ -151,6 +151,29 @@ def a_split_destroys_nothing_that_the_other_side_uses(t):
 
 
 @suite.test
+def evicted_keys_return_while_all_partitions_are_tied(t):
+    def write_to_all_partitions():
+        with cluster.nodes[1].conn() as c:
+            while not is_over:
+                c('MSET', *(word for i in range(1000) for word in ('tied:%d' % i, 1)))
+
+    with Cluster(t, 2, [*cache(), '--cluster-backlog-size', '64mb']) as cluster, ThreadPoolExecutor() as pool:
+        sticky, is_over = cluster.nodes[1].conn(), False
+        log_in(sticky)
+        cluster.wait_stable()
+        cluster.network.isolate(2)
+        churn(cluster, 2, 1, lambda: not cluster.call(2, 'EXISTS', *SESSIONS))
+        cluster.network.heal()
+        writer = pool.submit(write_to_all_partitions)
+        try:
+            wait_until(lambda: users(sticky) and cluster.call(2, 'EXISTS', *SESSIONS) == len(SESSIONS), 120,
+                       'the sessions are back on node 2')
+        finally:
+            is_over = True
+        writer.result()
+
+
+@suite.test
 def a_restart_during_a_split_destroys_nothing_that_the_other_side_uses(t):
     wal, snapshots = ['--appendonly', 'yes', '--appendfsync', 'always'], ['--save', '3600 1']
     for persistence in wal, snapshots:

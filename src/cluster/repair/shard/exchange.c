@@ -16,13 +16,14 @@ void exchange_post(struct peers_shard *own, struct parcel *parcel)
     own->lane->wakes = true;
 }
 
-static uint64_t find_tie(const struct cluster *cluster, const struct parcel *parcel)
+static uint64_t find_tie(const struct cluster *cluster, const struct parcel *to, enum parcel_kind kind)
 {
-    const struct cluster_partition *part = &cluster->partitions[parcel->partition];
-    if (parcel->kind == PARCEL_STAGED) return part->receiver->tie;
-    const bool is_lacking = part->tie > atomic_load(&cluster->common_position) &&
-                            part->tie > atomic_load(&cluster->nodes[parcel->route->node].acked);
-    return parcel->kind == PARCEL_REPLY && is_lacking ? part->tie : 0;
+    const struct cluster_partition *part = &cluster->partitions[to->partition];
+    if (kind == PARCEL_STAGED) return part->receiver->tie;
+    const uint64_t tie = to->is_first_copy ? part->large_tie : part->tie;
+    const bool is_lacking = tie > atomic_load(&cluster->common_position) &&
+                            tie > atomic_load(&cluster->nodes[to->route->node].acked);
+    return kind == PARCEL_REPLY && is_lacking ? tie : 0;
 }
 
 bool exchange_answer(struct peers_shard *own, const struct parcel *to, enum parcel_kind kind,
@@ -30,8 +31,10 @@ bool exchange_answer(struct peers_shard *own, const struct parcel *to, enum parc
 {
     struct parcel *parcel = parcel_create(to->route, kind, to->partition, to->exchange, bytes);
     if (!parcel) return false;
-    parcel->is_optional = kind == PARCEL_OPEN && to->kind == PARCEL_COMPARE;
-    parcel->tie = find_tie(own->cluster, parcel);
+    parcel->is_optional =
+        kind == PARCEL_OPEN ? to->kind == PARCEL_COMPARE : kind == PARCEL_REPLY && to->is_optional;
+    parcel->is_first_copy = kind == PARCEL_OPEN && to->is_first_copy;
+    parcel->tie = find_tie(own->cluster, to, kind);
     exchange_post(own, parcel);
     return true;
 }
@@ -127,7 +130,8 @@ static void open_source(struct peers_shard *own, struct cluster_partition *part,
         return;
     }
     repair_source_send_confirmed(exchange->source, parcel->route->node);
-    exchange->is_optional = parcel->is_optional;
+    exchange->first->is_optional = parcel->is_optional;
+    exchange->first->is_first_copy = parcel->is_first_copy;
     exchange->next = part->sources;
     part->sources = exchange;
     queue_input(exchange, parcel);
@@ -187,8 +191,8 @@ static enum peers_progress run_sources(struct peers_shard *own, struct cluster_p
     for (struct cluster_exchange **at = &part->sources, *exchange; (exchange = *at);) {
         if (exchange->status < REPAIR_DONE && exchange_is_abandoned(exchange))
             exchange->status = REPAIR_FAILED;
-        if (exchange->status < REPAIR_DONE && exchange->is_optional && crdt_has_removed_value(part->crdt) &&
-            !MUTANT(compares_removed_value))
+        if (exchange->status < REPAIR_DONE && exchange->first->is_optional &&
+            crdt_has_removed_value(part->crdt) && !MUTANT(compares_removed_value))
             decline(own, exchange);
         const enum peers_progress its = run_source(own, exchange, until_us);
         exchange_flush(own, exchange);

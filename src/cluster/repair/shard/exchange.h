@@ -22,7 +22,6 @@ struct cluster_exchange {
     /* a source's parcels that wait while the link is congested */
     struct letter *input, *input_last;
     size_t input_at;
-    bool is_optional; /* anti-entropy */
     /* a receiver's */
     bool has_opened, is_reported; /* the cluster thread knows that it is staged */
     bool stays_open;              /* repair_receiver_stay_open() */

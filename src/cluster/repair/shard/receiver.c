@@ -215,9 +215,12 @@ static void count_join(struct peers_shard *own, const struct cluster_exchange *e
 {
     struct cluster *cluster = own->cluster;
     shared_add(&cluster->changed, exchange->first->partition);
-    if (exchange->has_news) peers_add_barrier(own, exchange->first->partition);
-    if (exchange->has_news && exchange->tie) /* for those that repair from this node */
-        cluster->partitions[exchange->first->partition].tie = atomic_load(&cluster->epochs.now);
+    if (exchange->has_news) {
+        struct cluster_partition *part = &cluster->partitions[exchange->first->partition];
+        peers_add_barrier(own, exchange->first->partition);
+        part->tie = atomic_load(&cluster->epochs.now); /* for those that repair from this node */
+        if (exchange->tie) part->large_tie = part->tie;
+    }
     atomic_fetch_add(&cluster->repaired_keys, exchange->joined_keys);
     if (is_copy(own, exchange->first->partition) && exchange->joined_keys)
         peers_want_ranks(own, exchange->first->partition);

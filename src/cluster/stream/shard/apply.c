@@ -55,6 +55,13 @@ static bool is_outdated(const struct cluster *cluster, const struct frame *frame
     return frame->position <= atomic_load(&cluster->positions[frame->alias].complete);
 }
 
+/* Another of its partitions may be waiting for a repair that never comes. */
+static bool is_held(const struct cluster *cluster, const struct frame *frame)
+{
+    if (MUTANT(tied_frame_passes_gap)) return false;
+    return frame->is_tied && frame->position > atomic_load(&cluster->positions[frame->alias].released);
+}
+
 bool peers_apply_batch(struct peers_shard *own, struct frame_batch *batch, bool *is_short)
 {
     struct crdt *crdt = own->cluster->partitions[batch->partition].crdt;
@@ -64,6 +71,7 @@ bool peers_apply_batch(struct peers_shard *own, struct frame_batch *batch, bool 
     uint64_t merged = 0;
     const bool is_unheld = shared_has(&own->cluster->spread.ignored, batch->partition);
     const bool is_ignored = is_unheld || is_outdated(own->cluster, batch->frame);
+    if (!is_ignored && is_held(own->cluster, batch->frame)) return false;
     for (uint32_t index = 0; frame_next(&reader, &entry); index++) {
         if (index < batch->done) continue;
         if (is_ignored && entry.kind <= FRAME_BARRIER)

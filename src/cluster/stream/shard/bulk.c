@@ -82,11 +82,7 @@ void peers_bulk_end(struct peers_shard *own)
 {
     struct cluster *cluster = own->cluster;
     struct cluster_shard *shared = &cluster->shards[shard_index(own->shard)];
-    const uint64_t position = atomic_load(&shared->position);
-    const struct bitmap256 tied = bitmap_count(&own->changed) > 1 ? own->changed : (struct bitmap256){0};
-    for (int p = bitmap_next(&tied, 0); p >= 0; p = bitmap_next(&tied, (unsigned)p + 1))
-        cluster->partitions[p].tie = position;
-    atomic_store(&shared->bulk_position, position);
+    atomic_store(&shared->bulk_position, atomic_load(&shared->position));
     atomic_fetch_sub(&cluster->open_bulks, 1);
     own->is_bulk = false;
 }
