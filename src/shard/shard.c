@@ -442,7 +442,7 @@ bool shard_get_up(struct shard *shard, int64_t until_us)
     if (UNLIKELY(shard->posted)) mail_wake_readers(shard); /* who keeps house may have served somebody */
     if (UNLIKELY(shard->decays_left)) memory_decay_step(shard);
     pool_step(shard);
-    defrag_step(shard);
+    if (!shard->is_new) defrag_step(shard);
     cron(shard);
     meter_turn_end(shard);
     set_intake(shard, count);

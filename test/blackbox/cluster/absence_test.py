@@ -5,7 +5,7 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import QUICK, Cluster, number  # noqa: E402
-from harness import Suite, equal, true, wait_until  # noqa: E402
+from harness import Suite, equal, wait_until  # noqa: E402
 
 suite = Suite('absence')
 
@@ -24,7 +24,6 @@ def values(cluster, node):
 
 
 def split(cluster):
-    cluster.wait_equal()
     cluster.wait_stable()
     cluster.network.cut(1, 2)
     cluster.network.close_cut_links()
@@ -33,14 +32,14 @@ def split(cluster):
 def overflow_queue(cluster, node):
     for turn in range(10):
         cluster.call(node, 'EVAL', CHURN, 0, 'other:%0100d:' % turn)
-    wait_until(lambda: number(cluster, node, 'cluster_queue_file_bytes') > 2 << 20, 30, 'the queue overflows')
+    wait_until(lambda: number(cluster, node, 'queue_file_bytes') > 2 << 20, 30, 'the queue overflows')
 
 
 def heal(cluster):
     cluster.heal()
     cluster.wait_stable()
     for node in cluster.nodes:
-        equal([number(cluster, node, 'cluster_queue_' + name) for name in ('file_bytes', 'losses')], [0, 0])
+        equal([number(cluster, node, 'queue_' + name) for name in ('file_bytes', 'losses')], [0, 0])
 
 
 def make_room(cluster, node, keys):
@@ -57,7 +56,7 @@ def a_deletion_beats_an_older_write_after_an_overflow_and_a_restart(t):
             each(cluster, 2, 'SET', 'stale')
             each(cluster, 1, 'DEL')
             overflow_queue(cluster, 1)
-            wait_until(lambda: number(cluster, 1, 'cluster_unsettled_bytes') < 2 << 20, 30, 'memory is bounded')
+            wait_until(lambda: number(cluster, 1, 'unsettled_bytes') < 2 << 20, 30, 'memory is bounded')
             if saves:
                 cluster.call(1, 'SAVE')
             cluster.nodes[1].restart()
@@ -70,7 +69,7 @@ def a_lock_that_is_often_released_leaves_one_record(t):
     with Cluster(t, 2, SMALL) as cluster:
         split(cluster)
         cluster.call(1, 'EVAL', "for i = 1, 20000 do redis.call('SET', 'lock', i) redis.call('DEL', 'lock') end", 0)
-        equal([number(cluster, 1, 'cluster_' + name) for name in ('unsettled_keys', 'queue_file_bytes')], [1, 0])
+        equal([number(cluster, 1, name) for name in ('unsettled_keys', 'queue_file_bytes')], [1, 0])
         heal(cluster)
 
 
@@ -97,6 +96,7 @@ def a_freed_value_does_not_give_way_to_the_one_that_it_overwrote(t):
         wait_until(lambda: values(cluster, 1) == {None}, 30, 'they have expired')
         each(cluster, 2, 'EXPIRE', 3600)
         make_room(cluster, 1, len(KEYS))
+        cluster.overflow_backlog(1)     # or the new values would arrive from it
         heal(cluster)
         equal([values(cluster, node) for node in (1, 2)], [{None}] * 2)
 
@@ -111,15 +111,15 @@ def lists_of_a_split_cache_stay_whole_beside_evicted_keys(t):
             make_room(cluster, node, 3000)
         each(cluster, 1, 'RPUSH', 'a', 'b', 'c')
         each(cluster, 1, 'EXPIRE', 600)
+        for node in 1, 2:
+            cluster.overflow_backlog(node)
         heal(cluster)
         split(cluster)
         for node in 1, 2:
             each(cluster, node, 'RPUSH', node)
         heal(cluster)
-        data = cluster.wait_equal()
-        equal(len(data), len(KEYS))
-        for key in KEYS:
-            true(cluster.call(1, 'LRANGE', key, 0, -1) == b'a b c 1 2'.split(), data[key.encode()])
+        for node in 1, 2:
+            equal({b' '.join(cluster.call(node, 'LRANGE', key, 0, -1)) for key in KEYS}, {b'a b c 1 2'})
 
 
 if __name__ == '__main__':

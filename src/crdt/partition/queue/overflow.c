@@ -11,9 +11,9 @@
 #include "base/mark.h"
 #include "base/mutant.h"
 
-#define WINDOW_BYTES     (4U << 10) /* for each of up to 512 files */
-#define UNWRITTEN_FACTOR 3          /* of the limit: with so much in memory the disk counts as failed */
-#define NO_POSITION      UINT64_MAX
+#define WINDOW_BYTES  (4U << 10) /* for each of up to 512 files */
+#define UNWRITTEN_MAX (64 << 20) /* with so much waiting for it, the disk counts as failed */
+#define NO_POSITION   UINT64_MAX
 
 /* In a file, in front of a record. */
 struct file_head {
@@ -70,9 +70,7 @@ static bool write_files(struct crdt *crdt, int64_t limit)
         struct spill *spill = &file->spill;
         spill_collect(spill);
         if (spill->error) return false;
-        if (spill_is_writing(spill) && atomic_load(&node->queue_bytes) > UNWRITTEN_FACTOR * limit &&
-            (int64_t)spill->memory_bytes > UNWRITTEN_FACTOR * limit / PARTITION_COUNT + WINDOW_BYTES)
-            return false;
+        if (spill_is_writing(spill) && atomic_load(&node->queue_bytes) > limit + UNWRITTEN_MAX) return false;
         if (!spill->memory_bytes || spill_is_writing(spill)) continue;
         struct io *io = node->find_directory(crdt->partition, directory);
         if (!io) return false;
