@@ -7,7 +7,7 @@ LIB   := $(OUT)/libweft.a
 # All that weft-admin needs of it, so that it builds without the server.
 BASE  := $(OUT)/libweft-base.a
 
-# All of sim/ except the main programs. Unit tests link it, or only its I/O backend, as a library.
+# All of sim/ except the main programs. Unit tests link it, or only its I/O backend and verifiers, as a library.
 SIMOBJ := $(patsubst %.c,$(OUT)/%.o,$(filter-out %/main.c,$(wildcard sim/*.c sim/*/*.c sim/*/*/*.c)))
 SIMLIB := $(OUT)/libweft-sim.a
 SIMIO  := $(OUT)/libweft-sim-io.a
@@ -41,7 +41,7 @@ $(OUT)/%.o: %.c | deps $(TABLES)
 $(LIB): $(OBJ)
 $(BASE): $(filter $(OUT)/src/base/%,$(OBJ))
 $(SIMLIB): $(SIMOBJ)
-$(SIMIO): $(filter $(OUT)/sim/io/%,$(SIMOBJ))
+$(SIMIO): $(filter $(OUT)/sim/io/% $(OUT)/sim/verify/%,$(SIMOBJ))
 $(LIB) $(BASE) $(SIMLIB) $(SIMIO):
 	$(call SHOW,AR)
 	$(Q)rm -f $@ && ar rcs $@ $^

@@ -14,6 +14,7 @@
 #include "shard/meter/stats.h"
 #include "shard/take.h"
 #include "sim/oracle/units.h"
+#include "sim/verify/verify.h"
 #include "telemetry/recorder.h"
 #include "store/last_changes.h"
 

@@ -307,7 +307,7 @@ struct cluster {
     struct cluster_member nodes[ORIGIN_NODES];
     _Atomic uint64_t backlog_bytes, side_bytes, side_records;
     _Atomic uint64_t maxmemory_bytes;
-    uint64_t logged_queue_losses;   /* only the cluster thread uses it */
+    uint64_t logged_queue_losses; /* only the cluster thread uses it */
     _Atomic int64_t staged_bytes,
         parcel_bytes;                /* of repairs: waiting for their join; in partitions' inboxes */
     _Atomic int64_t unwritten_bytes; /* of `staged_bytes`: waiting for the disk */

@@ -264,10 +264,6 @@ uint64_t partition_timed_hashes(const struct partition *partition, uint8_t db);
 /* Of partition_memory: what the table of a database takes to find its keys. */
 uint64_t partition_table_bytes(const struct partition *partition, uint8_t db);
 
-/* For tests and the simulator, between commands: does everything in the partition hold together, and are its
- * counts right? False: `complaint` says what is wrong; inside a table or a value a CHECK fails instead. */
-bool partition_verify(const struct partition *partition, char *complaint, size_t size);
-
 /* ---- keys ---- */
 struct key {
     struct slice name;

@@ -16,6 +16,7 @@
 #include "sim/io/world.h"
 #include "server/start.h"
 #include "shard/shard.h"
+#include "sim/verify/verify.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -14,6 +14,7 @@
 #include "session/relay.h"
 #include "shard/shard.h"
 #include "sim/nemesis/nemesis.h"
+#include "sim/verify/verify.h"
 #include "store/home.h"
 
 #define SERVES_MS 40000

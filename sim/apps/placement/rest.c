@@ -17,6 +17,7 @@
 #include "shard/shard.h"
 #include "sim/format.h"
 #include "sim/apps/reset.h"
+#include "sim/verify/verify.h"
 
 #define PLACED_MS    20000
 #define COMPACTED_MS 90000 /* keys that were written by a wrong clock may expire late */

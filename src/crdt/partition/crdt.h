@@ -225,11 +225,4 @@ uint64_t crdt_conflicts(const struct crdt *crdt, enum crdt_conflict kind); /* si
 /* Appends the text of DEBUG WHY. It ends with "settled" if all members have all of the key. */
 void crdt_why(struct crdt *crdt, uint8_t db, struct slice key, struct buffer *out);
 
-/* For tests: do the values, their metadata and the side table agree? False: `complaint`. */
-bool crdt_verify(struct crdt *crdt, char *complaint, size_t size);
-/* For tests: has the stream a delivery that lost to a concurrent acknowledgement? */
-bool crdt_has_hidden_delivery(struct crdt *crdt, uint8_t db, struct slice key);
-/* For tests: has the stream groups, and an index of their exposed cells (stream/group.c)? */
-bool crdt_has_exposed_dots(struct crdt *crdt, uint8_t db, struct slice key);
-
 #endif

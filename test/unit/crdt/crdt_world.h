@@ -17,6 +17,7 @@
 #include "crdt/lattice/context.h"
 #include "crdt/partition/notices.h"
 #include "crdt/partition/queue/cursor.h"
+#include "sim/verify/verify.h"
 #include "test/unit/crdt/crdt_scratch.h"
 #include "test/unit/support/runs.h"
 

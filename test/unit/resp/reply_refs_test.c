@@ -3,6 +3,7 @@
 #include "test/unit/support/store_node.h"
 
 #include "session/sending.h"
+#include "sim/verify/verify.h"
 
 #define VALUE_BYTES 20000 /* small enough for compaction to move it */
 

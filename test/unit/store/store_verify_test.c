@@ -2,6 +2,7 @@
  * then each kind of damage that it has to name. */
 #include "test/unit/support/store_node.h"
 
+#include "sim/verify/verify.h"
 #include "test/unit/support/drawn_limits.h"
 
 static void expect_good(struct store_node *node)

@@ -16,6 +16,7 @@
 #include "base/crc.h"
 #include "command/command.h"
 #include "io/world.h"
+#include "sim/verify/verify.h"
 #include "store/mutate/mutate_group.h"
 #include "store/mutate/mutate_hash.h"
 #include "store/mutate/mutate_list.h"

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "crdt/partition/types/nested.h"
+#include "sim/verify/verify.h"
 #include "store/mutate/mutate.h"
 
 struct verification {

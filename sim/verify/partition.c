@@ -9,6 +9,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "sim/verify/verify.h"
 #include "store/in_use.h"
 #include "store/type/type.h"
 
