@@ -3,7 +3,6 @@
 #include <stdlib.h>
 
 #include "acl/internal.h"
-#include "base/check.h"
 #include "command/command.h"
 
 /* ---- rules ---- */

@@ -5,7 +5,6 @@
 #include <math.h>
 
 #include "bloom/formats.h"
-#include "store/internal.h"
 #include "store/replay/tell.h"
 
 #define ESTIMATED_BITS_MIN 512

@@ -12,7 +12,6 @@
  * Tests: test/blackbox/memory/eviction_test.py, resident_test.py. */
 #include "shard/internal.h"
 
-#include "base/shares.h"
 #include "shard/backpressure.h"
 #include "shard/pool.h"
 #include "shard/take.h"

@@ -9,7 +9,6 @@
  * When the last subscriber leaves, it goes straight to IDLE. */
 #include "cluster/internal.h"
 
-#include "cluster/membership/protocol.h"
 #include "shard/pubsub/counts.h"
 
 #define SEARCH_US 2000000 /* also paces clients that reconnect at once */

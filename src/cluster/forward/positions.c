@@ -7,7 +7,6 @@
  * Tests: test/blackbox/cluster/client_state_test.py. */
 #include "cluster/forward/internal.h"
 
-#include "cluster/membership/protocol.h"
 #include "session/waiter.h"
 #include "types/stream.h"
 

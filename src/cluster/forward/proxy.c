@@ -1,8 +1,6 @@
 /* Proxies: sessions without a socket, which run the requests of other nodes' clients. See forward.h. */
 #include "cluster/forward/internal.h"
 
-#include <stdio.h>
-
 #include "base/mutant.h"
 #include "shard/tracking/tracking.h"
 

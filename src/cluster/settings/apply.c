@@ -1,7 +1,6 @@
 /* Putting the entries into force on this node. See settings.h. */
 #include "cluster/settings/internal.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "shard/execute.h"

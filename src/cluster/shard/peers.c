@@ -11,7 +11,6 @@
 #include "shard/backpressure.h"
 #include "shard/pubsub/counts.h"
 #include "shard/pool.h"
-#include "store/internal.h"
 
 #define UNFRAMED_LEAST (256U << 10) /* so much in a lane is never too much */
 

@@ -8,8 +8,6 @@
 #include "shard/backpressure.h"
 #include "shard/share.h"
 #include "shard/take.h"
-#include "store/follow.h"
-#include "store/hidden.h"
 
 #define RETRY_US         1000 /* until a partition that was busy is tried again */
 #define POLL_US          5000 /* between two steps of an exchange that waits */

@@ -4,7 +4,6 @@
 #include "base/mutant.h"
 #include "crdt/lattice/edit.h"
 #include "crdt/partition/queue/queue.h"
-#include "store/mutate/mutate.h"
 
 /* The change in the making. */
 struct writing {

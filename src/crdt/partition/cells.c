@@ -1,6 +1,5 @@
 /* The cells of an open key, wherever they are stored: reading and writing one, and choosing the type that
  * shows. */
-#include "crdt/partition/stream/group.h"
 
 #include "base/mutant.h"
 #include "crdt/partition/large/removed.h"

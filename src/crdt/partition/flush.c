@@ -10,7 +10,6 @@
 
 #include "base/mutant.h"
 #include "crdt/partition/compaction/confirmed.h"
-#include "crdt/partition/queue/queue.h"
 #include "store/mutate/mutate_flush.h"
 
 struct survey {

@@ -6,7 +6,6 @@
 #include "crdt/partition/queue/queue.h"
 #include "crdt/partition/observe.h"
 #include "crdt/partition/large/removed.h"
-#include "store/mutate/mutate.h"
 
 /* ---- where keys may be missing ---- */
 

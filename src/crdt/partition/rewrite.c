@@ -8,7 +8,6 @@
 #include "base/mutant.h"
 #include "crdt/partition/large/removed.h"
 #include "crdt/partition/queue/queue.h"
-#include "store/mutate/mutate.h"
 
 void capture_defer(struct open_key *k)
 {

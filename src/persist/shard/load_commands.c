@@ -4,7 +4,6 @@
  * command or transaction, that part is left out with a warning, unless aof-load-truncated says no. */
 #include "persist/shard/load.h"
 
-#include "shard/control.h"
 #include "persist/shard/player.h"
 
 #include <inttypes.h>

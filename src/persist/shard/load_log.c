@@ -6,7 +6,6 @@
 
 #include "persist/shard/persist.h"
 #include "persist/wal/save.h"
-#include "shard/control.h"
 #include "shard/load_state.h"
 
 #define RESTORE_BYTES (64 << 20) /* for the objects that a restore fetches */

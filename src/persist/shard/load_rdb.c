@@ -2,7 +2,6 @@
  * and of one that an append-only file begins with, all keys count, as later commands may prolong them. */
 #include "persist/shard/load.h"
 
-#include "shard/control.h"
 #include "persist/shard/export.h"
 #include "persist/shard/load_subkeys.h"
 #include "persist/shard/losses.h"

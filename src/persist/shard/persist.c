@@ -9,7 +9,6 @@
 #include "base/mark.h"
 #include "base/mutant.h"
 #include "base/shares.h"
-#include "config/config_text.h"
 #include "crdt/partition/durable.h"
 #include "persist/wal/failure.h"
 #include "persist/wal/save.h"

@@ -2,7 +2,6 @@
  * errors. */
 #include "persist/shard/player.h"
 
-#include "shard/control.h"
 #include "shard/execute.h"
 #include "shard/take.h"
 

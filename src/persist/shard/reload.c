@@ -7,7 +7,6 @@
 #include "base/buffer.h"
 #include "persist/shard/load.h"
 #include "persist/shard/persist.h"
-#include "shard/control.h"
 #include "shard/load_state.h"
 #include "store/mutate/mutate.h"
 #include "store/rdb/rdb_entry.h"

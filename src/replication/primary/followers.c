@@ -1,5 +1,4 @@
 /* What every shard does for followers: commands of its changes, WAIT, reports. See followers.h. */
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "session/waiter.h"

@@ -2,7 +2,6 @@
  * A link that has ended is given up only when all that it has brought is used. */
 #include "replication/replica/replica_internal.h"
 
-#include "config/config_encoding.h"
 #include "config/config_text.h"
 #include "persist/shard/persist.h"
 

@@ -3,7 +3,6 @@
 
 #include <stdio.h>
 
-#include "base/mutant.h"
 #include "command/missing.h"
 #include "session/sentinel_access.h"
 

@@ -1,8 +1,6 @@
 /* CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO. See tracking.h. */
 #include "shard/tracking/internal.h"
 
-#include <stdlib.h>
-
 #include "session/relay.h"
 
 /* Of one client. */

@@ -1,7 +1,6 @@
 /* See log.h. */
 #include "cluster/home/shard/service.h"
 
-#include "base/shares.h"
 #include "persist/shard/persist.h"
 #include "shard/backpressure.h"
 #include "shard/home_access.h"

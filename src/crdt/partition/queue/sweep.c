@@ -5,7 +5,6 @@
 
 #include "base/mark.h"
 #include "base/mutant.h"
-#include "crdt/partition/doubt/freed.h"
 #include "crdt/partition/observe.h"
 
 #define SUSPICION_BITS 3
