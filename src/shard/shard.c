@@ -384,11 +384,11 @@ static void keep_house(struct shard *shard)
     for (unsigned left = shard->hooked.background; left; left ^= 1u << hooks_last_place(left))
         shard->node->services[hooks_last_place(left)]->background(shard);
     if (UNLIKELY(shard->input_claim.needed_bytes)) input_flow_step(shard);
-    memory_tell_deadlines(shard);
     if (loads)
         backpressure_set(shard, QUEUE_EVICTION, QUEUE_HAS_ROOM);
     else
-        memory_turn(shard); /* last: it tells what has changed */
+        memory_turn(shard); /* late: it tells what has changed */
+    memory_tell_deadlines(shard);
 }
 
 static void set_intake(struct shard *shard, int taken)
