@@ -350,14 +350,6 @@ static void capture_delete(struct open_key *k, enum record_delete_reason reason)
         capture_eviction(k);
         return;
     }
-    if (reason == RECORD_OVERWRITTEN && key_is_absent(k) && !atomic_load(&k->crdt->node->all_members_evict)) {
-        /* A miss (notices_invalidate). It removes nothing from a store, but no copy is whole without it. */
-        struct change miss = {.dot = crdt_next_dot(k->crdt), .scope = CHANGE_ADDS, .type = ITEM_STRING};
-        capture_change(k, &miss, nullptr);
-        evicted_note_vector(k, &k->crdt->seen);
-        k->queued.is_emptied = false;
-        return;
-    }
     if (reason != RECORD_EMPTIED && k->entry->item) {
         stash_cells(k);
         capture_spill(k);

@@ -19,7 +19,7 @@ enum {
     EVICTION_ESTIMATES = 2,  /* a large key's entries were not looked at */
     EVICTION_NO_MEMORY = 4,
     EVICTION_OF_DB = 8, /* of all its keys, for lack of memory */
-    EVICTION_MISS = 16, /* only in the WAL of 0.5.0: nothing is evicted, but a write has missed the key */
+    EVICTION_MISS = 16, /* nothing is evicted: a write has missed the key (notices_invalidate) */
     EVICTION_FLAGS = 31
 };
 
@@ -102,6 +102,11 @@ void durable_log_eviction(const struct open_key *k)
     log_eviction(k->crdt, &k->key,
                  (k->crdt->missing.is_any_key ? EVICTION_OF_ANY_KEY : 0) |
                      (k->store_leads ? EVICTION_ESTIMATES : 0));
+}
+
+void durable_log_miss(const struct open_key *k)
+{
+    log_eviction(k->crdt, &k->key, EVICTION_MISS);
 }
 
 void durable_log_failure(const struct open_key *k)
@@ -356,8 +361,7 @@ static bool replay_eviction(struct crdt *crdt, struct reader *reader)
     }
     key_open(&k, crdt, db, read_rest(reader));
     if (flags & EVICTION_MISS) {
-        queue_note_vector(&k, &crdt->seen);
-        queue_store(&k);
+        crdt->queue.has_miss = true;
         return true;
     }
     crdt->missing.is_any_key |= (flags & EVICTION_OF_ANY_KEY) != 0;

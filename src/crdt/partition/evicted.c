@@ -22,16 +22,11 @@
 
 #define LOOKED_AT_MAX 128 /* elements: of a larger key all that was seen counts as missing */
 
-static bool evicts_any_key(const struct config *config)
-{
-    return config_policy_evicts_any_key(config->maxmemory_policy);
-}
-
 bool evicted_is_allowed(const struct open_key *k)
 {
     const struct config *config = k->crdt->partition->env->config;
     if (!config->maxmemory_bytes || config->maxmemory_policy == CONFIG_POLICY_NOEVICTION) return false;
-    return evicts_any_key(config) || k->expiry.at_ms != EXPIRY_NONE;
+    return config_policy_evicts_any_key(config->maxmemory_policy) || k->expiry.at_ms != EXPIRY_NONE;
 }
 
 /* A write that begins a key has a lower rank (capture_cleared_expiry). Writes of a whole value have this one
@@ -76,7 +71,7 @@ void evicted_note_miss(struct open_key *k, struct expiry expiry)
 {
     struct crdt *crdt = k->crdt;
     evicted_note_expiry(k, expiry);
-    if (evicts_any_key(crdt->partition->env->config)) note_any_key(crdt);
+    if (config_policy_evicts_any_key(crdt->partition->env->config->maxmemory_policy)) note_any_key(crdt);
     crdt->missing.has_persisted |= may_be_from_persist(expiry);
     if (expiry.at_ms == EXPIRY_NONE) doubt_grows(crdt, true);
 }

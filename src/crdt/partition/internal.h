@@ -425,6 +425,7 @@ void durable_log_remark(struct crdt *crdt, enum remark remark, uint8_t db, struc
 /* False: no memory. */
 bool durable_log_vector(struct crdt *crdt, enum remark remark, const struct vector *vector);
 void durable_log_lost_db(struct crdt *crdt, uint8_t db);
+void durable_log_miss(const struct open_key *k);    /* one that has no dot */
 void durable_log_failure(const struct open_key *k); /* it is given up for lack of memory */
 
 /* ---- side.c ---- */

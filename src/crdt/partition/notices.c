@@ -56,12 +56,9 @@ bool notices_invalidate(struct crdt *crdt, struct entry *absent)
     key_open(&k, crdt, absent->key.db, absent->key.name); /* it may be here, expired */
     crdt_leave(crdt, before);
     if (!key_is_absent(&k)) return false;
-    const bool gets_dot =
-        crdt->away || atomic_load_explicit(&crdt->node->all_members_evict, memory_order_relaxed);
-    if (!gets_dot) { /* no copy is whole then that lacks anything of the partition */
-        queue_note_vector(&k, &crdt->seen);
-        queue_store(&k);
-    }
+    const bool gets_dot = atomic_load_explicit(&crdt->node->all_members_evict, memory_order_relaxed);
+    if (!gets_dot && crdt->away && !crdt->queue.has_miss) durable_log_miss(&k);
+    crdt->queue.has_miss |= !gets_dot && crdt->away;
     post(&k, NOTICE_INVALIDATED, 0, &crdt->seen);
     return gets_dot;
 }

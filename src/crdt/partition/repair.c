@@ -70,7 +70,7 @@ void summary_export(const struct crdt *crdt, const struct slice *records, struct
     vector_write_string(&crdt->seen, out);
     const size_t start = buffer_len(out);
     buffer_append(out, &(uint32_t){0}, sizeof(uint32_t));
-    vector_write_string(&crdt->queue.floor, out);
+    vector_write_string(crdt->queue.has_miss ? &crdt->seen : &crdt->queue.floor, out);
     vector_write_string(&crdt->missing.settled, out);
     if (records) buffer_append(out, records->ptr, records->len);
     buffer_append(out, &(uint32_t){0}, (start - buffer_len(out)) % sizeof(uint32_t));
@@ -219,6 +219,7 @@ bool crdt_repair_begin(struct crdt *crdt, struct slice bytes)
     crdt->doubt.has_met_freed_key = crdt->doubt.has_met_late_source = false;
     crdt->source_has_queue = summary.has_queue;
     crdt->keeps_evicted = crdt->shares_with_source = false;
+    if (crdt->queue.has_miss) vector_merge(&crdt->queue.floor, &crdt->seen);
     if (!MUTANT(repair_leaves_floor)) take_floor(crdt, summary.floor);
     uint64_t newest = vector_newest_time(&crdt->their_seen);
     if (newest > crdt->clock) crdt->clock = newest;

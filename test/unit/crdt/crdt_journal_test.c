@@ -311,7 +311,7 @@ static void miss_k(struct node *node)
     key.hash = key_hash(&node->store->env, key.name);
     assert_false(entry_find(&entry, node->partition, &key));
     mutate_key_miss(&entry);
-    assert_true(node_commit(node));
+    assert_int_equal(node_commit(node), atomic_load(&node->shared->all_members_evict));
 }
 
 /* A is cut off, takes something from `k`, evicts that and `used`, and restarts. */
@@ -360,7 +360,7 @@ static void test_a_restart_in_a_split_tells_removals_from_evictions(void **state
         for (unsigned way = 0; way < 4; way++) play_restart_in_split(stories[i], way & 1, way & 2);
 }
 
-static void test_a_miss_among_unknown_peers_survives_a_restart(void **state)
+static void test_a_miss_without_a_dot_survives_a_restart(void **state)
 {
     begin("a miss on a cache that does not know its peers", 1, 7);
     world_share_evictions();
@@ -954,7 +954,7 @@ int main(void)
         cmocka_unit_test_teardown(test_files_load_in_subsets, teardown),
         cmocka_unit_test_teardown(test_evictions_survive_a_restart, teardown),
         cmocka_unit_test_teardown(test_a_restart_in_a_split_tells_removals_from_evictions, teardown),
-        cmocka_unit_test_teardown(test_a_miss_among_unknown_peers_survives_a_restart, teardown),
+        cmocka_unit_test_teardown(test_a_miss_without_a_dot_survives_a_restart, teardown),
         cmocka_unit_test_teardown(test_a_dropped_partition_is_as_if_it_had_never_been_held, teardown),
         cmocka_unit_test_teardown(test_a_partition_is_not_dropped_under_a_snapshot, teardown),
         cmocka_unit_test_teardown(test_a_node_alone_reads_the_files, teardown),

@@ -212,9 +212,12 @@ static void test_a_write_that_lost_to_a_deletion_still_replaces(void **state)
     align_clocks(10);
     run(A, "DEL k");
     deliver(C, A, 1);
-    deliver(A, B, 2);
-    run(A, "HSET k g 2");
-    deliver(B, A, 2);
+    align_clocks(10);
+    run(C, "HSET k g 2");
+    run(C, "EXPIRE k 900");
+    deliver(A, B, 1);
+    deliver(A, C, 2);
+    deliver(A, B, 1);
     evict(A, 0, "k");
     repair(A, C);
     expect_shown(A, "k", "");

@@ -305,6 +305,7 @@ void queue_cut(struct crdt *crdt)
 {
     struct queue *queue = &crdt->queue;
     const struct vector *stable = MUTANT(tombstone_dropped_early) ? &crdt->seen : &crdt->stability.everywhere;
+    queue->has_miss &= !vector_dominates(stable, &crdt->seen) || crdt->away || crdt->is_replaying;
     if (!MUTANT(cut_leaves_floor)) vector_merge(&queue->floor, stable);
     if (!atomic_load_explicit(&queue->pending, memory_order_relaxed)) return;
     for (int i = 0; i < 2 && vector_dominates(stable, &queue->files[0].dots); i++)
