@@ -230,6 +230,7 @@ void turn_whole(struct process *process, int actor, struct io *io)
     struct heap *heap = heap_use(&process->heap);
     io_sim_trace_note(run->world, (uint64_t)process->index << 32 | (uint64_t)actor);
     if (actor == RUN_CLUSTER && run->plan.backlog) atomic_store(&node->cluster->backlog_limit, run->plan.backlog); /* CONFIG SET puts it back */
+    if (node->cluster && run->plan.backlog) atomic_store(&node->cluster->crdt.queue_limit, 1 + run->plan.backlog / 4);
     if (process->lying[actor] && !actor_get_up(node, actor))
         process->running[actor] = false;
     else

@@ -38,6 +38,7 @@ struct watch {
         [ORIGIN_NODES];      /* for how long that member has been away while the side tables were too large */
     uint64_t repair_epoch;   /* of the WAL, when it began to serve after joins by partition; else 0 */
     uint64_t differing_keys; /* that have been checked */
+    uint64_t joining_keys;   /* that may differ in other partitions, whose joins have not ended */
     unsigned repaired;       /* the partition that a repair has last changed, */
     struct version version;  /* ... and its version then */
     bool has_loaded, has_served, serves;
@@ -201,6 +202,15 @@ static void compare_some(const struct process *process)
     compare(process, peers_can_be_read(other, p) && have_same_writes(process, other, p) ? other : NULL, p);
 }
 
+static size_t count_limited_keys(struct run *run, const struct watch *watch)
+{
+    struct holdings *folded =
+        holding_of_fold(writes_fold(run, watch->repaired), &watch->version, read_clocks(run));
+    const size_t count = holding_count_limited(folded, UINT64_MAX, NULL);
+    holding_free(folded);
+    return count;
+}
+
 /* Anti-entropy counts the differing keys of a partition right after their records. */
 static void check_differing_keys(const struct process *process, struct watch *watch)
 {
@@ -208,12 +218,9 @@ static void check_differing_keys(const struct process *process, struct watch *wa
     const uint64_t found = atomic_load(&process->node->cluster->differing_keys) - watch->differing_keys;
     if (!found || run->peers->is_over) return;
     watch->differing_keys += found;
-    struct holdings *folded =
-        holding_of_fold(writes_fold(run, watch->repaired), &watch->version, read_clocks(run));
-    if (!run_exempts(run, EXEMPT_REPAIRED_KEYS, found <= holding_count_limited(folded, UINT64_MAX, NULL)))
+    if (!run_exempts(run, EXEMPT_REPAIRED_KEYS, found <= watch->joining_keys + count_limited_keys(run, watch)))
         run_fail(run, ORACLE_PEERS, NULL, "node %d has met %" PRIu64 " keys that differ in partition %u",
                  process->index, found, watch->repaired);
-    holding_free(folded);
 }
 
 /* ---- while the run goes on ---- */
@@ -256,6 +263,12 @@ void peers_changed(struct process *process, const struct record *record, uint8_t
     writes_take_record(process, record, db);
     check_differing_keys(process, watch);
     if (process->node->cluster->partitions[record->partition].receiver) {
+        const struct node *node = process->node;
+        if (watch->repaired != record->partition) /* another shard may be in the middle of that join */
+            watch->joining_keys = node->cluster->partitions[watch->repaired].receiver &&
+                                          take_word(node, node->partitions[watch->repaired])
+                                      ? watch->joining_keys + count_limited_keys(process->run, watch)
+                                      : 0;
         watch->repaired = record->partition;
         version_clear(&watch->version);
         writes_read_version(process, record->partition, &watch->version);
@@ -413,6 +426,9 @@ void peers_look_at(struct process *process)
         writes_process_loaded(process);
     }
     if (watch->has_loaded) writes_look_at(process);
+    const uint64_t credit = atomic_load(&process->node->cluster->credit_limit);
+    if (credit && credit <= atomic_load(&process->node->cluster->spent_bytes) + 1)
+        raise_to(&run->hindered_until_us, run_now_us(run)); /* a member that is behind holds its writes */
     if (run->has_wrong_time) read_clocks(run); /* the time may be right again at the next comparison */
     check_differing_keys(process, watch);
     note_broken_repair(process, watch);

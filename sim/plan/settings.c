@@ -259,7 +259,8 @@ static void drop_idle(struct settings *s)
     if (s->flushes || s->cold) s->settled = 0;
     if (!s->ledger) s->hot = 0;
     if (!s->sites) s->line_ms = 0;
-    if (!s->eviction || s->full || s->bulk_mb) s->policies = 0;
+    if (!s->eviction || s->full || s->bulk_mb || s->users || s->large) s->policies = 0;
+    if (s->policies) s->sessions = 0; /* a store does not share evictions */
     s->named = s->cluster && (s->named || s->seeds);
     if (!s->users || s->cold) s->edits = 0;
     if (s->large) s->backups = 0; /* `cost` counts elements, and a backup's slices are measured in time */
