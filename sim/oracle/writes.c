@@ -215,7 +215,7 @@ static void take_change(struct process *process, struct crdt *crdt, struct slice
     struct writes *writes = process->run->writes;
     const unsigned partition = crdt->partition->id;
     struct fold_write write = {.time = dot_time(crdt_change_dot(bytes)),
-                               .origin_id = cluster_origin(process->node->cluster),
+                               .origin_id = origins_id(crdt->origins, crdt->self), /* it may be a reused one */
                                .node_id = process->node->cluster->node,
                                .made_us = run_now_us(process->run),
                                .clock_ms = crdt->partition->env->now_ms};
