@@ -175,6 +175,17 @@ void ledger_note_repair(struct process *m, unsigned partition)
     }
 }
 
+/* A store keeps a key with a gap, which may hide the removal of any element. */
+void ledger_note_gap(struct process *store, struct slice key)
+{
+    struct view view;
+    size_t count;
+    if (!open_view(&view, store, key) || !is_evictable(store->run, view.key)) return;
+    const struct ledger_entry *entries = entries_of(store->run, view.tag, &count);
+    for (const struct ledger_entry *entry = entries; entry < entries + count; entry++)
+        if (entry->key == view.key) ledger_write(store->run, entry->write)->was_kept_with_gap = true;
+}
+
 /* ---- what a key has to hold ---- */
 
 static bool is_in_view(const struct view *view, const struct ledger_entry *entry)
@@ -204,6 +215,9 @@ static void apply_entry(struct view *view, const struct ledger_entry *entry)
         *presence = write->evictors && view->was_evicted_apart ? EITHER : PRESENT;
     } else if (*presence == ABSENT || (entry->effect == STARTS_AFRESH && view->was_evicted_apart)) {
         return;
+    } else if (view->was_evicted_apart && !write->is_reset &&
+               ledger_write(view->process->run, entry->added)->was_kept_with_gap) {
+        *presence = EITHER;
     } else {
         const enum presence evicted =
             *presence == EITHER || *presence == EITHER_EVICTED ? EITHER_EVICTED : EVICTED;

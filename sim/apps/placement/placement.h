@@ -155,6 +155,7 @@ struct ledger_write {
     uint64_t time, origin; /* of its dot */
     int64_t shown_us;      /* of the hot key: when a holder last had it as the value */
     bool is_late;          /* it was on its way to or from a node while that was forgotten */
+    bool was_kept_with_gap; /* by a store */
     uint64_t evictors;     /* the nodes that have evicted its key since, */
     int64_t evicted_us;    /* ... and when the first has */
     uint32_t run;          /* of an increment: the first one in the same running sum */
@@ -165,6 +166,7 @@ uint32_t ledger_new_id(struct run *run);
 struct ledger_write *ledger_write(const struct run *run, uint32_t id);
 bool ledger_is_newer(const struct run *run, uint32_t id, uint32_t other); /* by last-write-wins */
 bool ledger_is_exempt(struct process *holder, int tag, enum ledger_key key);
+void ledger_note_gap(struct process *store, struct slice key);
 void ledger_note_repair(struct process *m, unsigned partition); /* just before its end */
 void ledger_evicted(struct process *m, unsigned partition, int db, struct slice key);
 void ledger_executed(struct process *m, const struct executed *executed);
