@@ -31,7 +31,9 @@ void __wrap_evicted_settle(struct open_key *k, const struct vector *known, bool 
     __real_evicted_settle(k, known, keeps_gap);
     struct process *process = k->crdt->node->context;
     if (k->note.is_behind) announce(k);
-    if (k->note.is_behind && process && !evicted_is_allowed(k)) ledger_note_gap(process, k->key.name);
+    if (!k->note.is_behind || !process || evicted_is_allowed(k)) return;
+    process->has_kept_gap = true;
+    ledger_note_gap(process, k->key.name);
 }
 
 /* A repair also takes over what its source has evicted of changes that are new here. No key is opened for that. */

@@ -245,13 +245,14 @@ static void put_element(struct holdings *h, struct slice element)
     put(&h->text, element.ptr, element.len);
 }
 
-/* A cache has to evict such a key, so there it is compared like any other. */
+/* A cache has to evict such a key, so it is exempt only on a node that is or has been a store. */
 static bool is_kept_with_gap(struct crdt *crdt, const struct entry *entry)
 {
+    const struct process *process = crdt->node->context;
     struct entry copy = *entry;
     struct open_key k;
     key_open_entry(&k, crdt, &copy);
-    return k.note.is_behind && (!evicted_is_allowed(&k) || process_changes_policy(crdt->node->context));
+    return k.note.is_behind && (!evicted_is_allowed(&k) || process->has_kept_gap);
 }
 
 static void put_piece(void *text, struct slice piece)

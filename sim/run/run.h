@@ -94,6 +94,7 @@ struct process {
     struct model *model;
     bool up, has_served;
     uint32_t life;       /* grows with each start */
+    bool has_kept_gap;     /* as a store, in any life */
     uint64_t queue_losses; /* of this life, as last seen */
     int64_t lost_queue_us; /* when they last grew */
     uint32_t wiped_life; /* what it had on its disk up to this one is gone */
