@@ -230,14 +230,8 @@ void cells_put(struct open_key *k, enum item_type type, struct slice name, struc
 
 void cells_put_each(struct open_key *k, struct slice named_cells)
 {
-    struct reader reader = reader_of(named_cells);
-    struct named_cell named;
-    struct cell cell;
-    cell_init(&cell, k->crdt->origins);
-    while (named_cell_next(&reader, &named)) {
-        cell_decode(&cell, named.bytes, NULL);
-        cells_put(k, named.type, named.name, &cell);
-        cell_free(&cell);
+    FOR_NAMED_CELLS(at, k->crdt, named_cells, true) {
+        cells_put(k, at.named.type, at.named.name, &at.cell);
         crdt_count_cell(k->crdt);
     }
 }
@@ -313,20 +307,14 @@ static bool gather_winner(void *context, enum item_type type, struct slice name,
 
 static void hide_value(struct open_key *k, struct contest *contest)
 {
-    struct named_cell named;
-    struct cell cell;
-    cell_init(&cell, k->crdt->origins);
     cells_each(k, CELLS_INLINE, gather_any, contest);
     k->failed |= contest->cells.failed;
     if (k->failed) return;
     mutate_key_delete(k->entry, RECORD_OVERWRITTEN);
     k->own_len = 0;
     k->names_cells = false;
-    for (struct reader reader = reader_of(buffer_contents(&contest->cells));
-         named_cell_next(&reader, &named);) {
-        cell_decode(&cell, named.bytes, NULL);
-        cells_put_hidden(k, named.type, named.name, &cell);
-        cell_free(&cell);
+    FOR_NAMED_CELLS(at, k->crdt, buffer_contents(&contest->cells), true) {
+        cells_put_hidden(k, at.named.type, at.named.name, &at.cell);
         crdt_count_cell(k->crdt);
     }
     buffer_clear(&contest->cells);

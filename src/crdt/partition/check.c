@@ -185,14 +185,9 @@ static bool covers_cell(const struct bound *bound, const struct cell *cell)
 
 static bool covers_named_cells(struct crdt *crdt, const struct bound *bound, struct slice bytes)
 {
-    struct named_cell named;
-    struct cell cell;
     bool is_covered = true;
-    cell_init(&cell, crdt->origins);
-    for (struct reader reader = reader_of(bytes); is_covered && named_cell_next(&reader, &named);) {
-        cell_decode(&cell, named.bytes, NULL);
-        is_covered = covers_cell(bound, &cell) && !(cell.failed && bound->is_strict);
-        cell_free(&cell);
+    FOR_NAMED_CELLS(at, crdt, bytes, is_covered) {
+        is_covered = covers_cell(bound, &at.cell) && !(at.cell.failed && bound->is_strict);
         crdt_count_cell(crdt);
     }
     return is_covered;

@@ -314,6 +314,14 @@ void named_cell_write(enum item_type type, struct slice name, const struct cell 
     out->failed |= cell->failed;
 }
 
+bool named_walk_next(const struct crdt *crdt, struct named_walk *at)
+{
+    if (!named_cell_next(&at->reader, &at->named)) return false;
+    cell_init(&at->cell, crdt->origins);
+    cell_decode(&at->cell, at->named.bytes, nullptr);
+    return true;
+}
+
 bool named_cell_next(struct reader *reader, struct named_cell *named)
 {
     if (!reader_has_more(reader)) return false;

@@ -196,14 +196,8 @@ static bool search_cell(void *context, enum item_type type, struct slice name, s
 
 static bool search_named(struct crdt *crdt, struct slice named_cells, struct search search)
 {
-    struct named_cell named;
-    struct cell cell;
-    cell_init(&cell, crdt->origins);
-    for (struct reader reader = reader_of(named_cells);
-         !search.is_found && named_cell_next(&reader, &named);) {
-        cell_decode(&cell, named.bytes, NULL);
-        search_cell(&search, named.type, named.name, &cell);
-        cell_free(&cell);
+    FOR_NAMED_CELLS(at, crdt, named_cells, !search.is_found) {
+        search_cell(&search, at.named.type, at.named.name, &at.cell);
         crdt_count_cell(crdt);
     }
     return search.is_found;

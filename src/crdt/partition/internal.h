@@ -357,6 +357,17 @@ void named_cell_write(enum item_type type, struct slice name, const struct cell 
 bool named_cell_next(struct reader *reader, struct named_cell *named);
 void cell_decode(struct cell *cell, struct slice bytes, const struct cell_shown *shown);
 
+/* Decodes each into `at.cell`, while the condition holds. The body must not leave the loop. */
+#define FOR_NAMED_CELLS(at, crdt, bytes, condition)                                                          \
+    for (struct named_walk at = {.reader = reader_of(bytes)}; (condition) && named_walk_next(crdt, &(at));   \
+         cell_free(&(at).cell))
+struct named_walk {
+    struct reader reader;
+    struct named_cell named;
+    struct cell cell;
+};
+bool named_walk_next(const struct crdt *crdt, struct named_walk *at);
+
 /* ---- crdt.c ---- */
 /* Between these two, expired keys are found, and the records of mutators are not captured. */
 struct applying {

@@ -28,15 +28,9 @@ static bool may_lack_entries(struct open_key *k, const struct change *change, co
 /* A change to a part of a key that may have been evicted. */
 static void miss(struct open_key *k, const struct change *change)
 {
-    struct named_cell named;
-    struct cell cell;
-    cell_init(&cell, k->crdt->origins);
     if (change->cell) evicted_note_cell(k, change->cell);
     evicted_note_miss(k, change->expiry);
-    for (struct reader reader = reader_of(change->more); named_cell_next(&reader, &named); cell_free(&cell)) {
-        cell_decode(&cell, named.bytes, NULL);
-        evicted_note_cell(k, &cell);
-    }
+    FOR_NAMED_CELLS(at, k->crdt, change->more, true) evicted_note_cell(k, &at.cell);
     queue_note(k, change->dot);
     evicted_drop_key(k);
 }

@@ -215,20 +215,15 @@ bool removal_join_at_once(struct open_key *k, const struct change *change, const
 {
     const struct removal *removal = k->removal;
     const uint64_t live = key_live_cells(k);
-    struct named_cell named;
-    struct cell cell;
     if (!removal || live <= k->crdt->node->large_cells || removal->unseen_count > live / 2 ||
         key_shows(k, ITEM_STRING))
         return false;
     /* Its groups would be destroyed and created again, which ends the wait of their blocked clients. */
     if (removal->unseen_count && (key_shows(k, ITEM_STREAM) || k->note.entries[ITEM_STREAM])) return false;
     removed_create(k, change);
-    cell_init(&cell, k->crdt->origins);
-    for (struct reader reader = reader_of(buffer_contents(&removal->unseen));
-         !k->failed && named_cell_next(&reader, &named); cell_free(&cell)) {
-        cell_decode(&cell, named.bytes, NULL);
-        removal_join_cell(k, change, their_seen, named.type, named.name, &cell);
-        cells_put(k, named.type, named.name, &cell);
+    FOR_NAMED_CELLS(at, k->crdt, buffer_contents(&removal->unseen), !k->failed) {
+        removal_join_cell(k, change, their_seen, at.named.type, at.named.name, &at.cell);
+        cells_put(k, at.named.type, at.named.name, &at.cell);
         crdt_count_cell(k->crdt);
     }
     return true;

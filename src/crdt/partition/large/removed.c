@@ -300,19 +300,13 @@ static bool gather(void *context, enum item_type type, struct slice name, struct
 static bool move_remains(struct open_key *k, struct removed_value *removed, unsigned *work)
 {
     struct move move = {0};
-    struct named_cell named;
-    struct cell cell;
     bool has_more = true;
     while (has_more && move.count < *work)
         has_more = scan_one(k->crdt, removed, &removed->moved, gather, &move);
     *work -= move.count < *work ? move.count : *work;
     k->failed |= move.cells.failed;
-    cell_init(&cell, k->crdt->origins);
-    for (struct reader reader = reader_of(buffer_contents(&move.cells));
-         !k->failed && named_cell_next(&reader, &named); cell_free(&cell)) {
-        cell_decode(&cell, named.bytes, NULL);
-        cells_store_hidden(k, named.type, named.name, &cell);
-    }
+    FOR_NAMED_CELLS(at, k->crdt, buffer_contents(&move.cells), !k->failed)
+        cells_store_hidden(k, at.named.type, at.named.name, &at.cell);
     buffer_free(&move.cells);
     return has_more;
 }
