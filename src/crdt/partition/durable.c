@@ -128,17 +128,15 @@ bool durable_is_small(const struct open_key *k)
            (key_shows(k, ITEM_STRING) && entry_string(k->entry, digits).len <= COMPACTED_STRING_MAX);
 }
 
-bool durable_log_compaction(const struct open_key *k)
+void durable_log_compaction(const struct open_key *k)
 {
     struct crdt *crdt = k->crdt;
-    if (!crdt->node->journal || crdt->is_replaying) return true;
-    /* 0.5.0 would lose what the key's note says of evictions. */
-    if (evicted_any(&crdt->missing, k->key.db) || !durable_is_small(k)) return false;
+    /* With evictions, 0.5.0 would lose what the key's note says of them. */
+    if (crdt->is_replaying || evicted_any(&crdt->missing, k->key.db) || !durable_is_small(k)) return;
     struct buffer key = {0};
     crdt_export_key(crdt, k->key.db, k->key.name, &key);
     if (!key.failed) durable_log(crdt, DOTTED_COMPACTION, SLICE(""), buffer_contents(&key));
     buffer_free(&key);
-    return true;
 }
 
 /* ---- writing a snapshot ---- */

@@ -414,7 +414,7 @@ void durable_log(struct crdt *crdt, enum dotted_op op, struct slice head, struct
 void durable_log_peer_change(struct crdt *crdt); /* crdt->unlogged, before `seen` covers it */
 void durable_log_eviction(const struct open_key *k);
 bool durable_is_small(const struct open_key *k);       /* it shows a short string, or nothing */
-bool durable_log_compaction(const struct open_key *k); /* after key_close(). False: it would not say enough */
+void durable_log_compaction(const struct open_key *k); /* after key_close(), if that says enough */
 bool durable_replay_compaction(struct crdt *crdt, struct slice key);
 const struct vector *durable_replayed_vector(struct crdt *crdt); /* with the repair under way; crdt->known */
 struct replaying {

@@ -224,6 +224,26 @@ static void test_a_write_that_lost_to_a_deletion_still_replaces(void **state)
     world_end();
 }
 
+static void test_a_store_does_not_keep_what_a_cache_has_deleted(void **state)
+{
+    IN_MEMORY_AND_FILES for (int variant = 0; variant < 4; variant++)
+    {
+        begin("a set is deleted beside an evicted key", 2, 1, limit);
+        run(A, "SADD k a b");
+        run(A, "SET other 1");
+        settle();
+        run(B, "SADD k c");
+        evict(A, 0, "other");
+        run(A, "DEL k");
+        run(A, "DEL last");
+        if (variant & 1 && limit) restart(A, NULL); /* by a repair, which passes on the file's vector */
+        repair(&world.nodes[variant / 2], &world.nodes[!(variant / 2)]);
+        repair_all();
+        expect_shown(B, "k", "(c)");
+        world_end();
+    }
+}
+
 /* A and B are stores. The cache C has changed both keys and evicted them, so nobody has those changes. */
 static void open_gaps(int64_t limit)
 {
@@ -408,6 +428,7 @@ static const struct CMUnitTest stories[] = {
     world_test(test_a_copy_is_whole_only_with_the_changes_of_its_key),
     world_test(test_a_key_that_was_emptied_here_and_evicted_there_removes_nothing),
     world_test(test_a_write_that_lost_to_a_deletion_still_replaces),
+    world_test(test_a_store_does_not_keep_what_a_cache_has_deleted),
     world_test(test_writes_to_a_key_with_a_gap_merge),
     world_test(test_an_increment_does_not_go_on_with_an_outdated_run),
     world_test(test_an_old_snapshot_revives_nothing_in_a_cache),
@@ -427,11 +448,11 @@ static void play_story(uint64_t index)
 static void test_stories_catch_each_mutant(void **state)
 {
     static const char *const mutants[] = {
-        "overflow_is_dropped",      "sweep_is_skipped",           "repair_leaves_queue",
-        "repair_leaves_floor",      "cut_leaves_floor",           "removal_is_not_queued",
-        "eviction_is_not_queued",   "beaten_write_is_not_queued", "expired_write_is_not_queued",
-        "emptied_key_stays_whole",  "copy_closes_any_gap",        "run_goes_on_in_gap",
-        "placeholder_beats_nothing"};
+        "overflow_is_dropped",         "sweep_is_skipped",         "file_revives_collection",
+        "repair_leaves_queue",         "repair_leaves_floor",      "cut_leaves_floor",
+        "removal_is_not_queued",       "eviction_is_not_queued",   "beaten_write_is_not_queued",
+        "expired_write_is_not_queued", "emptied_key_stays_whole",  "copy_closes_any_gap",
+        "run_goes_on_in_gap",          "placeholder_beats_nothing"};
     unsigned survivors = 0;
     assert_false(seeds_fail(NULL, play_story, 0, ARRAY_LEN(stories)));
     for (size_t i = 0; i < ARRAY_LEN(mutants); i++) {

@@ -9,8 +9,7 @@ void outcome_begin(struct outcome *outcome, const struct open_key *k)
     const bool lacks_member = (crdt->away | crdt->stability.silent) & crdt->members;
     DCHECK(!crdt->is_compacting);
     crdt->is_compacting = true;
-    *outcome = (struct outcome){.is_logged = lacks_member && crdt->node->journal && !crdt->is_replaying,
-                                .had_fields = key_shows(k, ITEM_HASH) || key_has_side_cells(k)};
+    *outcome = (struct outcome){.is_logged = lacks_member && crdt->node->journal && !crdt->is_replaying};
 }
 
 void outcome_note_cell(struct outcome *outcome, enum item_type type, struct slice name,
@@ -36,7 +35,6 @@ static void log_outcome(const struct outcome *outcome, const struct open_key *k)
 {
     struct crdt *crdt = k->crdt;
     const bool is_whole = outcome->is_freed || (!key_has_side_cells(k) && durable_is_small(k));
-    if (is_whole && !outcome->had_fields && durable_log_compaction(k)) return;
     if (!is_whole && outcome->has_string) log_fold(k);
     struct buffer record = {0};
     write_word(&record, crdt->forgotten);

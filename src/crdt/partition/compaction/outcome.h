@@ -7,8 +7,6 @@
  *     OUTCOME   | forgotten u64 | key |              all that is left of it, or as a part the changed cells
  *     FOLD      | silent u64 | stable | name |       a long string, whose edits the replay folds again
  *
- * A COMPACTION (durable.h) takes the place of an OUTCOME where it says enough, since 0.3.0 applies that too.
- *
  * Threading: whoever holds the partition. Tests: test/unit/crdt/crdt_journal_test.c. */
 #ifndef WEFT_CRDT_PARTITION_COMPACTION_OUTCOME_H
 #define WEFT_CRDT_PARTITION_COMPACTION_OUTCOME_H
@@ -17,7 +15,6 @@
 
 struct outcome {
     bool is_logged;
-    bool had_fields;     /* or other cells that may have an expiry time of their own */
     bool is_freed;       /* set by the caller: expire_free_key() has gone through all its cells */
     bool has_string;     /* the string's cell has changed */
     struct buffer cells; /* the others that have, named */

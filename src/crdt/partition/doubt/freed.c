@@ -17,19 +17,14 @@ static bool find_uncovered(void *context, enum item_type type, struct slice name
     return false;
 }
 
-static bool covers_entries(struct open_key *k, const struct vector *vector)
-{
-    struct search search = {.vector = vector};
-    cells_each(k, CELLS_ALL, find_uncovered, &search);
-    return !search.has_uncovered;
-}
-
 bool freed_needs_value(struct crdt *crdt, struct entry *hidden)
 {
     struct open_key k;
     key_open_entry(&k, crdt, hidden);
     if (evicted_is_allowed(&k) || key_only_write(&k)) return false;
-    return k.queued.has_record || !covers_entries(&k, &crdt->confirmed);
+    struct search search = {.vector = &crdt->confirmed};
+    if (!k.queued.has_record) cells_each(&k, CELLS_ALL, find_uncovered, &search);
+    return k.queued.has_record || search.has_uncovered;
 }
 
 void freed_leave_placeholder(struct open_key *k)
@@ -102,7 +97,7 @@ static enum freed_repair meet_placeholder(struct open_key *k, const struct key_m
     if (is_newer && !vector_dominates(&crdt->seen, &crdt->queue.floor)) {
         freed_leave_placeholder(k);
     } else if (!vector_covers_all(&crdt->seen, theirs->missing)) {
-        if (key_has_entries(k) && !(key_only_write(k) && covers_entries(k, &crdt->their_seen)))
+        if (key_has_entries(k) && !(key_only_write(k) && vector_covers(&crdt->their_seen, key_only_write(k))))
             return FREED_JOIN; /* it has a gap now */
         freed_leave_placeholder(k);
     } else if (is_newer && !key_has_entries(k)) {
@@ -115,14 +110,9 @@ static enum freed_repair meet_placeholder(struct open_key *k, const struct key_m
 /* The partition is about to count them as seen. */
 static void miss_unseen_entries(struct open_key *k, struct slice named_cells)
 {
-    struct named_cell named;
-    struct cell cell;
-    cell_init(&cell, k->crdt->origins);
-    for (struct reader reader = reader_of(named_cells); named_cell_next(&reader, &named); cell_free(&cell)) {
-        cell_decode(&cell, named.bytes, nullptr);
-        for (uint32_t i = 0; i < cell.count; i++)
-            if (!vector_covers(&k->crdt->seen, cell.entries[i].dot)) queue_note(k, cell.entries[i].dot);
-    }
+    FOR_NAMED_CELLS(at, k->crdt, named_cells, true)
+        for (uint32_t i = 0; i < at.cell.count; i++)
+            if (!vector_covers(&k->crdt->seen, at.cell.entries[i].dot)) queue_note(k, at.cell.entries[i].dot);
 }
 
 /* Does the source's version, or its lack of one, say what has become of the key that was freed here? */

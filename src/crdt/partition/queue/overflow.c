@@ -81,30 +81,23 @@ static bool write_files(struct crdt *crdt, int64_t limit)
     return true;
 }
 
-/* A partition with less than half of an even share is spared, so that each write has some size. */
-static bool is_over_limit(const struct crdt *crdt, int64_t limit)
-{
-    const struct queue *queue = &crdt->queue;
-    return (int64_t)(buffer_len(&queue->bytes) - queue->head) > limit / PARTITION_COUNT / 2 &&
-           atomic_load_explicit(&crdt->node->queue_bytes, memory_order_relaxed) > limit;
-}
-
 void queue_relieve(struct crdt *crdt)
 {
     struct queue *queue = &crdt->queue;
     const int64_t limit = atomic_load_explicit(&crdt->node->queue_limit, memory_order_relaxed);
-    const struct spill *older = &queue->files[0].spill;
     const struct spill *newer = &queue->files[1].spill;
-    const bool is_over = is_over_limit(crdt, limit);
-    if (LIKELY(!is_over && !older->memory_bytes && !newer->memory_bytes && !newer->error) || !limit) return;
+    /* A partition with less than half of an even share is spared, so that each write has some size. */
+    const bool is_over = (int64_t)(buffer_len(&queue->bytes) - queue->head) > limit / PARTITION_COUNT / 2 &&
+                         atomic_load_explicit(&crdt->node->queue_bytes, memory_order_relaxed) > limit;
+    const bool has_unwritten = queue->files[0].spill.memory_bytes || newer->memory_bytes || newer->error;
+    if (LIKELY(!is_over && !has_unwritten) || !limit) return;
     for (const size_t half = (queue->head + buffer_len(&queue->bytes)) / 2; is_over && queue->head <= half;) {
         struct queue_node *node = queue_node_at(queue, queue->head);
         const unsigned flags = *key_message_flags(node->message, node->len) & (KEY_EMPTIED | KEY_HAS_ENTRIES);
         if (flags == KEY_EMPTIED && queue->count == 1 && !node->is_dead) break; /* its elements may follow */
         MARK("queue.overflows");
-        *key_message_flags(node->message, node->len) &= ~KEY_EMPTIED;
         if (!node->is_dead && !MUTANT(overflow_is_dropped))
-            append(crdt, queue->start + queue->head, (struct slice){node->message, node->len});
+            append(crdt, queue->start + queue->head, queue_oldest_for_file(crdt));
         queue_pop(crdt);
     }
     queue_shrink(crdt);

@@ -175,11 +175,6 @@ void queue_apply_deletion(struct open_key *k, struct cell *cell)
     }
 }
 
-static bool keeps_expiry(const struct open_key *k)
-{
-    return key_is_gone(k) && !vector_covers(&k->crdt->stability.everywhere, k->expiry.dot);
-}
-
 static void begin_record(const struct open_key *k, unsigned flags, struct expiry expiry, struct buffer *out)
 {
     buffer_clear(out);
@@ -203,20 +198,28 @@ void queue_field_expiry(struct open_key *k, enum item_type type, struct slice na
     cell->expiry = EXPIRY_UNSET;
 }
 
-static bool store_record(struct open_key *k)
+/* Into crdt->encoded. False: no memory. */
+static bool write_record(const struct open_key *k, bool names_removed)
 {
-    struct crdt *crdt = k->crdt;
-    struct buffer *out = &crdt->encoded;
+    struct buffer *out = &k->crdt->encoded;
     const struct queued_key *queued = &k->queued;
     uint8_t tombstone[4 + sizeof(uint64_t)] = {ITEM_STRING, 0, 1 + sizeof(uint64_t), CELL_TOMBSTONE};
     memcpy(tombstone + 4, &queued->deleted, sizeof queued->deleted);
     const unsigned flags = (queued->is_emptied ? KEY_EMPTIED : 0) | (queued->is_missing ? KEY_EVICTED : 0) |
-                           (queued->deleted ? KEY_HAS_ENTRIES : 0);
+                           (queued->deleted ? KEY_HAS_ENTRIES : 0) | (names_removed ? KEY_BEHIND : 0);
     begin_record(k, flags, key_is_gone(k) ? k->expiry : EXPIRY_UNSET, out);
-    vector_write_string(&crdt->key_missing, out);
+    if (names_removed) vector_write_string(&k->crdt->seen, out);
+    vector_write_string(&k->crdt->key_missing, out);
     buffer_append(out, tombstone, queued->deleted ? sizeof tombstone : 0);
-    if (out->failed) return false;
-    const uint32_t *link = queued->has_record ? find(&crdt->queue, &k->key) : nullptr;
+    return !out->failed;
+}
+
+static bool store_record(struct open_key *k)
+{
+    struct crdt *crdt = k->crdt;
+    const struct buffer *out = &crdt->encoded;
+    if (!write_record(k, false)) return false;
+    const uint32_t *link = k->queued.has_record ? find(&crdt->queue, &k->key) : nullptr;
     const struct queue_node *old = link ? queue_node_at(&crdt->queue, *link - 1) : nullptr;
     if (old && slice_equal((struct slice){old->message, old->len}, buffer_contents(out))) return true;
     /* A replay does not compact as this node does. */
@@ -228,7 +231,7 @@ static bool store_record(struct open_key *k)
 static bool needs_record(const struct open_key *k)
 {
     const struct crdt *crdt = k->crdt;
-    if (k->queued.has_record || k->queued.deleted || k->keeps_expiry || keeps_expiry(k)) return true;
+    if (k->queued.has_record || k->queued.deleted || k->keeps_expiry) return true;
     if (vector_dominates(&crdt->confirmed, &crdt->key_missing)) return false;
     return !k->entry->item || k->note.is_behind || crdt->partition->env->config->maxmemory_bytes;
 }
@@ -236,11 +239,13 @@ static bool needs_record(const struct open_key *k)
 void queue_store(struct open_key *k)
 {
     struct crdt *crdt = k->crdt;
-    if (keeps_expiry(k) || (key_is_gone(k) && !k->has_note)) queue_note(k, k->expiry.dot);
+    const bool is_gone = key_is_gone(k);
+    k->keeps_expiry |= is_gone && !vector_covers(&crdt->stability.everywhere, k->expiry.dot);
+    if (is_gone && (k->keeps_expiry || !k->has_note)) queue_note(k, k->expiry.dot);
     if (LIKELY(!k->queued.has_dots) || (needs_record(k) && store_record(k))) return;
     vector_merge(&crdt->queue.floor, &crdt->key_missing);
     if (k->queued.is_missing) vector_merge(&crdt->missing.settled, &crdt->key_missing);
-    if (key_is_gone(k) && k->expiry.rank > crdt->forgotten) crdt->forgotten = k->expiry.rank;
+    if (is_gone && k->expiry.rank > crdt->forgotten) crdt->forgotten = k->expiry.rank;
     if (k->queued.has_record) queue_doubt_emptied(crdt); /* the old record may say so */
 }
 
@@ -272,6 +277,23 @@ void queue_doubt_emptied(struct crdt *crdt)
         *key_message_flags(node->message, node->len) &= ~KEY_EMPTIED;
         at += queue_node_size(node->len);
     }
+}
+
+struct slice queue_oldest_for_file(struct crdt *crdt)
+{
+    struct queue_node *node = queue_node_at(&crdt->queue, crdt->queue.head);
+    const struct key_message record = message_of(node);
+    const bool may_be_in_doubt =
+        crdt_has_missing(crdt) || crdt->partition->env->config->maxmemory_policy != CONFIG_POLICY_NOEVICTION;
+    struct open_key k;
+    *key_message_flags(node->message, node->len) &= ~KEY_EMPTIED;
+    if (record.flags & KEY_EMPTIED && may_be_in_doubt && !atomic_load(&crdt->node->all_members_evict)) {
+        const struct applying before = crdt_enter(crdt);
+        key_open(&k, crdt, record.db, record.key);
+        crdt_leave(crdt, before);
+        if (key_is_absent(&k) && write_record(&k, true)) return buffer_contents(&crdt->encoded);
+    }
+    return (struct slice){node->message, node->len};
 }
 
 void queue_pop(struct crdt *crdt)

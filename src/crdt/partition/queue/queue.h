@@ -19,6 +19,8 @@
  * Repairs and snapshots carry the records and the floor, and a replay of the WAL makes them again. So the
  * files are temporary. A record is a key message (../repair.c) with KEY_QUEUED, its dots as the `missing`
  * vector, and the DEL as a tombstone. One with KEY_PART has only the expiry time of a removed hash field.
+ * A file cannot say that a key is still emptied. Where a store could keep an old copy for that reason, the
+ * record has KEY_BEHIND instead, and as that vector what the key had seen when it had no entries.
  *
  * Threading: whoever holds the partition. Tests: test/unit/crdt/crdt_queue_test.c. */
 #ifndef WEFT_CRDT_PARTITION_QUEUE_QUEUE_H
@@ -60,6 +62,7 @@ bool queue_has_unseen(const struct crdt *crdt, const struct key *key, const stru
 void queue_field_expiry(struct open_key *k, enum item_type type, struct slice name, struct cell *cell);
 /* No key counts as emptied any more, since any may have been written and evicted elsewhere. */
 void queue_doubt_emptied(struct crdt *crdt);
+struct slice queue_oldest_for_file(struct crdt *crdt);
 /* Takes the oldest record out of memory. Its dots must be in the floor or a file. */
 void queue_pop(struct crdt *crdt);
 void queue_shrink(struct crdt *crdt); /* after that, or after a file has changed */

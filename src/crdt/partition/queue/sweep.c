@@ -36,6 +36,13 @@ static void merge(struct open_key *k, const struct key_message *record)
         queue_note(k, read_word(&dots));
     k->queued.is_missing |= (record->flags & KEY_EVICTED) != 0;
     if (expiry_join(crdt->origins, &k->expiry, record->expiry)) k->is_unchanged = false;
+    if (record->flags & KEY_BEHIND && had_entries && !MUTANT(file_revives_collection)) {
+        vector_read(&crdt->their_behind, record->behind);
+        change_join_key(k, &(struct vector){0}, SLICE(""), &crdt->their_behind, CELL_SCOPE_STATE);
+        cells_refresh_state(k, false);
+        k->is_unchanged = false;
+        k->queued.is_emptied = !key_has_entries(k);
+    }
     if (!dot_is_before(crdt->origins, k->queued.deleted, deleted)) return;
     struct shown shown;
     struct cell cell;
@@ -94,7 +101,7 @@ static void apply(struct crdt *crdt, const struct key_message *record, const uns
 void queue_take(struct crdt *crdt, struct slice record)
 {
     const struct key_message message = key_message_of(record);
-    if (message.flags & KEY_PART) queue_add_to_file(crdt, record);
+    if (message.flags & (KEY_PART | KEY_BEHIND)) queue_add_to_file(crdt, record);
     apply(crdt, &message, message.flags & KEY_PART ? &(unsigned){0} : nullptr);
 }
 
