@@ -60,7 +60,7 @@ static inline void run_jobs(void *unused)
 
 static inline struct io_scratch *open_disk(struct io *io, const char *directory)
 {
-    static struct io_scratch file = {append_to_disk, read_disk, close_disk, has_no_cache, begin_job, 0};
+    static struct io_scratch file = {append_to_disk, read_disk, close_disk, has_no_cache, begin_job, 0, 0};
     assert_false(disk.is_open);
     disk.is_open = true;
     return &file;
