@@ -30,7 +30,8 @@ void __wrap_evicted_settle(struct open_key *k, const struct vector *known, bool 
 {
     __real_evicted_settle(k, known, keeps_gap);
     struct process *process = k->crdt->node->context;
-    if (k->note.is_behind) announce(k);
+    /* Without eviction, only a placeholder can leave a gap, which excuses nothing. */
+    if (k->note.is_behind && (crdt_has_missing(k->crdt) || crdt_repair_source_has_missing(k->crdt))) announce(k);
     if (!k->note.is_behind || !process || evicted_is_allowed(k)) return;
     process->has_kept_gap = true;
     ledger_note_gap(process, k->key.name);

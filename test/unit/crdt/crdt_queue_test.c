@@ -388,21 +388,24 @@ static void test_a_placeholder_waits_for_an_absent_member(void **state)
 
 static void test_a_collection_with_unseen_changes_is_not_freed(void **state)
 {
-    begin("a removal before the expiry", 2, 0, 0);
-    run(A, "HSET k f 1 g 2");
-    run(A, "HSET same f 1");
-    run(A, "PEXPIRE k 4000");
-    run(A, "PEXPIRE same 4000");
-    settle();
-    run(A, "HDEL k g");
-    run(B, "PERSIST k");
-    run(B, "PERSIST same");
-    cut_off(A, B);
-    assert_int_equal(free_expired_keys(A), 1);
-    heal(false);
-    expect_everywhere("k", "{f=1}");
-    expect_everywhere("same", "{f=1}");
-    world_end();
+    IN_MEMORY_AND_FILES
+    {
+        begin("a removal before the expiry", 2, 0, limit);
+        run(A, "HSET k f 1 g 2");
+        run(A, "HSET same f 1");
+        run(A, "PEXPIRE k 4000");
+        run(A, "PEXPIRE same 4000");
+        settle();
+        run(A, "HDEL k g");
+        run(B, "PERSIST k");
+        run(B, "PERSIST same");
+        cut_off(A, B);
+        assert_int_equal(free_expired_keys(A), 1);
+        heal(false);
+        expect_everywhere("k", "{f=1}");
+        expect_everywhere("same", "{f=1}");
+        world_end();
+    }
 }
 
 static void test_an_expired_field_waits_for_a_member_that_may_have_renewed_it(void **state)

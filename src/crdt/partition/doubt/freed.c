@@ -23,8 +23,10 @@ bool freed_needs_value(struct crdt *crdt, struct entry *hidden)
     key_open_entry(&k, crdt, hidden);
     if (evicted_is_allowed(&k) || key_only_write(&k)) return false;
     struct search search = {.vector = &crdt->confirmed};
-    if (!k.queued.has_record) cells_each(&k, CELLS_ALL, find_uncovered, &search);
-    return k.queued.has_record || search.has_uncovered;
+    const struct bitmap256 filed = bitmap_or(crdt->queue.files[0].parts, crdt->queue.files[1].parts);
+    if (k.queued.has_record || bitmap_has(&filed, k.key.hash >> 56)) return true;
+    cells_each(&k, CELLS_ALL, find_uncovered, &search);
+    return search.has_uncovered;
 }
 
 void freed_leave_placeholder(struct open_key *k)

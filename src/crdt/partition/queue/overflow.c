@@ -27,7 +27,10 @@ static void append(struct crdt *crdt, uint64_t position, struct slice record)
 {
     struct queue_file *file = &crdt->queue.files[1];
     const struct file_head head = {position, (uint32_t)record.len, crc32c(0, record.ptr, record.len)};
-    vector_add_all(&file->dots, key_message_of(record).missing);
+    const struct key_message message = key_message_of(record);
+    vector_add_all(&file->dots, message.missing);
+    if (!(message.flags & KEY_HAS_ENTRIES))
+        bitmap_add(&file->parts, key_hash(crdt->partition->env, message.key) >> 56);
     if (file->spill.error) return;
     if (!spill_append(&file->spill, &head, sizeof head) ||
         !spill_append(&file->spill, record.ptr, record.len))
@@ -46,6 +49,7 @@ void queue_drop_older_file(struct crdt *crdt)
     struct queue_file dropped = queue->files[0];
     vector_merge(&queue->floor, &dropped.dots);
     vector_clear(&dropped.dots);
+    dropped.parts = (struct bitmap256){0};
     spill_free(&dropped.spill);
     queue->files[0] = queue->files[1];
     queue->files[1] = dropped;

@@ -2,12 +2,14 @@
 #ifndef WEFT_CRDT_PARTITION_QUEUE_STATE_H
 #define WEFT_CRDT_PARTITION_QUEUE_STATE_H
 
+#include "base/bitmap.h"
 #include "crdt/lattice/vector.h"
 #include "io/spill.h"
 
 struct queue_file {
     struct spill spill;
-    struct vector dots; /* covers its records */
+    struct vector dots;     /* covers its records */
+    struct bitmap256 parts; /* by the top of their hashes: the keys of those that are not a DEL */
 };
 
 struct queue {
