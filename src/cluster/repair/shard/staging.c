@@ -6,7 +6,8 @@
 #include "base/mark.h"
 #include "persist/shard/persist.h"
 
-#define LARGE_BYTES (4U << 20) /* a smaller repair does not keep readers waiting for the disk */
+#define LARGE_BYTES       (4U << 20) /* a smaller repair does not keep readers waiting for the disk */
+#define OPEN_WINDOW_BYTES (8U << 10) /* for reading a file, which each of the partitions may have */
 
 static void count_memory(const struct cluster_exchange *exchange, uint64_t bytes_before)
 {
@@ -76,6 +77,7 @@ bool staging_keep_bound(struct peers_shard *own, struct cluster_exchange *exchan
         MARK("repair.staged_on_disk");
         bytes_before = spool->memory_bytes;
         const bool has_directory = persist_scratch_directory(own->shard, directory);
+        if (exchange->stays_open && !spool->window_bytes) spool->window_bytes = OPEN_WINDOW_BYTES;
         if (has_directory) spill_write_behind(spool, shard_io(own->shard), directory);
         if ((!has_directory || spool->error) && exchange->stays_open)
             atomic_store(&exchange->cluster->causal.lacks_disk, true);
