@@ -197,6 +197,7 @@ static bool may_be_delayed(const struct run *run, const struct visit *visit)
     /* Under causal order, a command on home keys waits for the repair that a large operation needs. */
     const bool has_pieces = run->plan.limits.operation_bytes < LIMIT_MOST(operation_bytes);
     if (has_pieces && run->plan.settings.causal && run->plan.settings.home) return true;
+    if (run->plan.settings.full && visit->has_other_waits) return true; /* the fill overloads the nodes */
     if (!nemesis_had_only_cuts(run, since_us)) return true;
     return nemesis_was_cut(run, since_us) &&
            (visit->has_other_waits || run_now_us(run) < visit->left_us + OVERDUE_US + GRACE_US);
