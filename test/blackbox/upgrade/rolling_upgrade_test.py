@@ -18,6 +18,7 @@ from old_member import CHALLENGE, REFUSAL, OldMember, greet  # noqa: E402
 from placement import key_on  # noqa: E402
 from queries import fails, scan  # noqa: E402
 from releases import LAST, begin, end, released_server, replace  # noqa: E402
+from resp import ConnectionClosed  # noqa: E402
 from rolling_load import Load  # noqa: E402
 from server import free_port  # noqa: E402
 from slots import wait_agreed  # noqa: E402
@@ -369,7 +370,7 @@ class CacheLoad(NodeThreads):
                 with self.cluster.nodes[node].conn() as c:
                     if all(kind != '-' for kind, _ in c.pipeline(commands)):
                         self.turns[node].append(turn)
-            except (OSError, EOFError):     # it is being replaced
+            except (OSError, ConnectionClosed):     # it is being replaced
                 pass
             time.sleep(0.02)
 
