@@ -38,7 +38,8 @@ struct watch {
         [ORIGIN_NODES];      /* for how long that member has been away while the side tables were too large */
     uint64_t repair_epoch;   /* of the WAL, when it began to serve after joins by partition; else 0 */
     uint64_t differing_keys; /* that have been checked */
-    uint64_t joining_keys;   /* that may differ in other partitions, whose joins have not ended */
+    struct bitmap256 joining; /* other partitions whose joins may have been interleaved with the last one */
+    int64_t joined_us;
     unsigned repaired;       /* the partition that a repair has last changed, */
     struct version version;  /* ... and its version then */
     bool has_loaded, has_served, serves;
@@ -202,12 +203,18 @@ static void compare_some(const struct process *process)
     compare(process, peers_can_be_read(other, p) && have_same_writes(process, other, p) ? other : NULL, p);
 }
 
-static size_t count_limited_keys(struct run *run, const struct watch *watch)
+static size_t count_limited_keys(const struct process *process, const struct watch *watch)
 {
-    struct holdings *folded =
-        holding_of_fold(writes_fold(run, watch->repaired), &watch->version, read_clocks(run));
-    const size_t count = holding_count_limited(folded, UINT64_MAX, NULL);
-    holding_free(folded);
+    struct run *run = process->run;
+    size_t count = 0;
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+        if (p != watch->repaired && !bitmap_has(&watch->joining, p)) continue;
+        struct holdings *folded =
+            p == watch->repaired ? holding_of_fold(writes_fold(run, p), &watch->version, read_clocks(run))
+                                 : fold_for(process, p, read_clocks(run));
+        count += holding_count_limited(folded, UINT64_MAX, NULL);
+        holding_free(folded);
+    }
     return count;
 }
 
@@ -218,7 +225,7 @@ static void check_differing_keys(const struct process *process, struct watch *wa
     const uint64_t found = atomic_load(&process->node->cluster->differing_keys) - watch->differing_keys;
     if (!found || run->peers->is_over) return;
     watch->differing_keys += found;
-    if (!run_exempts(run, EXEMPT_REPAIRED_KEYS, found <= watch->joining_keys + count_limited_keys(run, watch)))
+    if (!run_exempts(run, EXEMPT_REPAIRED_KEYS, found <= count_limited_keys(process, watch)))
         run_fail(run, ORACLE_PEERS, NULL, "node %d has met %" PRIu64 " keys that differ in partition %u",
                  process->index, found, watch->repaired);
 }
@@ -263,12 +270,9 @@ void peers_changed(struct process *process, const struct record *record, uint8_t
     writes_take_record(process, record, db);
     check_differing_keys(process, watch);
     if (process->node->cluster->partitions[record->partition].receiver) {
-        const struct node *node = process->node;
-        if (watch->repaired != record->partition) /* another shard may be in the middle of that join */
-            watch->joining_keys = node->cluster->partitions[watch->repaired].receiver &&
-                                          take_word(node, node->partitions[watch->repaired])
-                                      ? watch->joining_keys + count_limited_keys(process->run, watch)
-                                      : 0;
+        if (run_now_us(process->run) > watch->joined_us + 1000) watch->joining = (struct bitmap256){0};
+        bitmap_add(&watch->joining, record->partition);
+        watch->joined_us = run_now_us(process->run);
         watch->repaired = record->partition;
         version_clear(&watch->version);
         writes_read_version(process, record->partition, &watch->version);
