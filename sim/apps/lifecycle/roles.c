@@ -201,7 +201,8 @@ static void at_rest(struct run *run)
     if (!roles_of(run)->lacking_values || !s->home || s->patterns) return;
     FOR_RUNNING(process, run) {
         run->result.counts.checked[ORACLE_INTENT]++;
-        if (!has_patterns(process, s->home == HOME_ALL ? "*" : "h:*"))
+        const bool is_by_operator = s->home == HOME_SOME && has_patterns(process, "h:* mixed:*"); /* a fault */
+        if (!has_patterns(process, s->home == HOME_ALL ? "*" : "h:*") && !is_by_operator)
             run_fail(run, ORACLE_INTENT, nullptr, "a missing line has changed the patterns of node %d", process->id);
     }
 }
