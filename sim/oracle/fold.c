@@ -623,6 +623,9 @@ static void apply_limits(struct folding *f)
         f->has_ttl |= expiry_ms != INT64_MAX;
         f->has_field_ttl |= write->field_expires_at_ms != 0;
         if (write->made_us <= f->evicted_us) key->limits |= FOLD_BIT(EVICTED);
+        if (write->may_have_gap && write->type == FOLD_LIST && key->limits & FOLD_BIT(EVICTED) &&
+            write->act != FOLD_TOUCH && (write->act != FOLD_INSERT || write->index > 0))
+            key->open |= FOLD_BIT(BEHIND);
         if (write->made_us <= f->clock->wrong_until_us && expiry_ms > f->clock->now_ms &&
             expiry_ms <= f->clock->wrong_ms &&
             (write->field_expires_at_ms || expiry_ms == key->expires_at_ms))

@@ -63,6 +63,7 @@ struct fold_write {
     bool sets_ttl;               /* to expires_at_ms */
     bool is_of_field;
     bool is_opaque;     /* to a JSON document or Bloom filter, whose value the fold does not know */
+    bool may_have_gap;  /* its node has kept a key with a gap, so its index in a list may mean another element */
     bool has_regressed; /* its node had lost changes that an earlier start had, and had not got them back */
 };
 

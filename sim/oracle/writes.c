@@ -223,6 +223,7 @@ static void take_change(struct process *process, struct crdt *crdt, struct slice
     struct change change = {0};
     struct cell cell;
     write.origin = origin_number(writes, write.origin_id);
+    write.may_have_gap = process->has_kept_gap;
     writes_read_version(process, partition, &write.seen);
     write.has_regressed = version_lacks(&write.seen, &writes->had[process->index][partition]) >= 0;
     for (unsigned origin = 0; origin < write.seen.count; origin++)
