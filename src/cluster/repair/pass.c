@@ -246,8 +246,10 @@ static void take_parcels(struct cluster_thread *t)
 
 /* ---- the pass ---- */
 
+/* Beside a member of 0.5.0, which cannot be slowed down, every repair counts as one. */
 bool repair_is_first_copy(const struct cluster_thread *t)
 {
+    if (atomic_load(&t->shared->protocol) < PROTOCOL_0_6) return true;
     return t->spread.has_started ? !bitmap_covers(t->spread.serves, t->spread.takes) : !t->began_with_data;
 }
 
