@@ -246,7 +246,7 @@ static void take_parcels(struct cluster_thread *t)
 
 /* ---- the pass ---- */
 
-/* Beside a member of 0.5.0, which cannot be slowed down, every repair counts as one. */
+/* Also true while a member runs 0.5.0: its clients cannot be slowed down, so ties might never be met. */
 bool repair_is_first_copy(const struct cluster_thread *t)
 {
     if (atomic_load(&t->shared->protocol) < PROTOCOL_0_6) return true;

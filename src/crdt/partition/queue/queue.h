@@ -1,4 +1,5 @@
-/* The queue: what keys have lost, for as long as some member may not have seen it.
+/* The queue keeps deletions and evictions until all members have seen them. The *floor* is a version vector
+ * that covers all that has left the queue.
  *
  * A key's *record* has the dots of changes that the key no longer shows: deletions, removals of elements,
  * writes that lost to a deletion, and evicted or missed writes. It also has the newest DEL, and the expiry
@@ -62,7 +63,7 @@ bool queue_has_unseen(const struct crdt *crdt, const struct key *key, const stru
 void queue_field_expiry(struct open_key *k, enum item_type type, struct slice name, struct cell *cell);
 /* No key counts as emptied any more, since any may have been written and evicted elsewhere. */
 void queue_doubt_emptied(struct crdt *crdt);
-struct slice queue_oldest_for_file(struct crdt *crdt);
+struct slice queue_oldest_for_file(struct crdt *crdt); /* the oldest record, in the form for a file */
 /* Takes the oldest record out of memory. Its dots must be in the floor or a file. */
 void queue_pop(struct crdt *crdt);
 void queue_shrink(struct crdt *crdt); /* after that, or after a file has changed */

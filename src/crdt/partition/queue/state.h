@@ -20,7 +20,7 @@ struct queue {
     struct buffer bytes;
     uint64_t start; /* the position of `bytes` among all that was ever queued */
     struct vector floor;
-    bool has_miss; /* without a dot, while a member is away: for repairs the floor is all that was seen */
+    bool has_miss; /* a write found no key while a member was away: repairs take `seen` as the floor */
     struct queue_file files[2];                /* the older one first. Only the second grows */
     uint64_t first_file;                       /* the older one's number */
     int64_t counted_bytes, counted_file_bytes; /* its parts of the node's totals */
