@@ -1,5 +1,6 @@
 /* A repair's source dies amid moves, before the other faults begin. One node moves values back and forth between
- * two tags: while it is cut off and overflows its backlog, and while its peers repair over a slow link.
+ * two tags: while it is cut off and overflows its backlog, and while its peers repair over a slow link. In
+ * other runs, its last moves reach a peer that can apply only one half of each.
  *
  * The oracle `once`: when that node is gone, each value has exactly one name on each of the others. In some
  * runs it lives until the repairs have ended, which they must do although the moves go on. */
@@ -14,9 +15,8 @@ constexpr int VALUES = 40;
 constexpr size_t VALUE_BYTES = 2000;
 constexpr int FAULT_MS = 600'000; /* longer than all of this */
 constexpr int REPAIR_MS = 90'000;
-constexpr int DROP_MS = 35'000; /* until no frame waits for the dead node's repair any more */
-
-enum { RENAMES_STEADY = 1, RENAMES_RESTART, RENAMES_ENDLESS };
+constexpr int DROP_MS = 70'000; /* until all timers on frames that wait for the dead node have run out */
+constexpr int HEAL_MS = 20'000;
 
 struct renames {
     struct prng prng;
@@ -38,13 +38,18 @@ static struct renames *renames_of(const struct run *run)
     } while (0)
 
 /* Random bytes, which do not compress. */
-static void write_noise(struct renames *own, struct slice command, const char *key)
+static void send_noise(struct renames *own, struct slice command, const char *key)
 {
     uint64_t words[VALUE_BYTES / sizeof(uint64_t)], state = prng_below(&own->prng, UINT32_MAX);
     for (size_t i = 0; i < ARRAY_LEN(words); i++) words[i] = prng_mix(&state);
-    CHECK(app_open(&own->app, own->writer, nullptr));
     app_send(&own->app, (struct slice[]){command, {key, strlen(key)}, {(const char *)words, sizeof words}},
              3);
+}
+
+static void write_noise(struct renames *own, struct slice command, const char *key)
+{
+    CHECK(app_open(&own->app, own->writer, nullptr));
+    send_noise(own, command, key);
     app_await(&own->app);
 }
 
@@ -98,6 +103,9 @@ static void move_during_repair(struct run *run)
         run_now_us(run) + INT64_C(1000) * (is_endless ? REPAIR_MS : draw_between(&own->prng, 500, 5000));
     PLAY(run, "slow %d all %d %d", own->writer->id, is_endless ? 1000 : draw_between(&own->prng, 50, 200),
          FAULT_MS);
+    /* The peers stay down until the line is back, so that they repair before they serve. */
+    for (int id = 1; run->plan.settings.renames == RENAMES_REJOIN && id <= run->plan.settings.nodes; id++)
+        if (id != own->writer->id) PLAY(run, "kill %d 0", id);
     PLAY(run, "reconnect");
     while (run_now_us(run) < until_us && !(is_endless && have_all_repaired(run))) {
         if (run->plan.settings.renames != RENAMES_RESTART) move(own, draw_between(&own->prng, 0, VALUES - 1));
@@ -105,6 +113,39 @@ static void move_during_repair(struct run *run)
     }
     if (is_endless && !have_all_repaired(run))
         run_abort(run, ORACLE_ONCE, "a repair has not ended in %d s of moves", REPAIR_MS / 1000);
+}
+
+/* The values change on a third node, which only the writer hears. So the peer has to wait for that node
+ * before it can remove them from their old names. */
+static void move_after_third_node(struct run *run)
+{
+    struct renames *own = renames_of(run);
+    const int third = own->writer->id % 3 + 1, peer = third % 3 + 1;
+    PLAY(run, "cut %d %d %d", third, peer, FAULT_MS);
+    for (int value = 0; value < VALUES; value += 2) {
+        app_demand(process_at(run, third), "SET {a%d}other 1", value);
+        app_demand(process_at(run, third), "SET {b%d}other 1", value + 1);
+    }
+    run_wait(run, 10);
+    PLAY(run, "cut %d all %d", third, FAULT_MS);
+    for (int value = 0; value < VALUES; value++) move(own, value);
+    run_wait(run, draw_between(&own->prng, 0, 20));
+}
+
+/* The write counts as a large operation. Its partition needs a repair, and the move is in its frame. */
+static void move_after_large_write(struct run *run)
+{
+    struct renames *own = renames_of(run);
+    const int value = draw_between(&own->prng, 0, VALUES - 1);
+    char key[32];
+    snprintf(key, sizeof key, "{%c%d}other", draw_one_in(&own->prng, 2) ? 'a' : 'b', value);
+    CHECK(app_open(&own->app, own->writer, nullptr));
+    app_say(&own->app, "MULTI");
+    for (int i = 0; i < 8; i++) send_noise(own, SLICE("RPUSH"), key);
+    app_say(&own->app, "EXEC");
+    app_say(&own->app, "RENAME {a%d}job {b%d}job", value, value);
+    app_await(&own->app);
+    run_wait(run, draw_between(&own->prng, 0, 20));
 }
 
 static void check_names(struct run *run)
@@ -133,11 +174,19 @@ static void set_up(struct run *run)
         run_wait(run, 5); /* within the backlog */
     }
     run_wait(run, 3000);
-    move_while_cut_off(run);
-    move_during_repair(run);
+    if (s->renames == RENAMES_THIRD) {
+        move_after_third_node(run);
+    } else if (s->renames == RENAMES_LARGE) {
+        move_after_large_write(run);
+    } else {
+        move_while_cut_off(run);
+        move_during_repair(run);
+    }
     app_close(&own->app);
-    PLAY(run, "vanish %d %d", own->writer->id, DROP_MS + 5000);
+    PLAY(run, "vanish %d %d", own->writer->id, DROP_MS + HEAL_MS + 5000);
     run_wait(run, DROP_MS);
+    PLAY(run, "reconnect");
+    run_wait(run, HEAL_MS);
     check_names(run);
     nemesis_heal(run);
     rounds_await_nodes(run);

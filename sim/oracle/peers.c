@@ -479,7 +479,8 @@ bool peers_serve(struct run *run, char *what, size_t size)
 static const char *find_unsettled(const struct process *process, unsigned p)
 {
     const struct cluster_partition *part = &process->node->cluster->partitions[p];
-    if (part->queues) return "changes wait";
+    if (part->queues || part->copies) return "changes wait";
+    if (atomic_load(&process->node->cluster->credit_limit)) return "a peer still limits its writes";
     /* Some keys may wait for long there, so peers_check_compaction() looks at each. */
     const bool may_wait =
         process->run->peers->clock.wrong_until_us || bitmap_has(&process->run->peers->evicted, p);

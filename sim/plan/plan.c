@@ -768,6 +768,7 @@ void plan_draw(struct plan *plan, const struct plan_options *options)
         draw_schedule(plan);
         draw_limits(plan, &(struct plan_options){.usual_limits = true, .has_pieces = options->has_pieces});
         settings_draw(plan, options);
+        if (plan->settings.renames == RENAMES_LARGE) plan->limits.operation_bytes = 8 << 10;
         return;
     }
     plan->checks_internals = true;

@@ -94,6 +94,7 @@ struct cluster_partition {
     bool is_active;              /* loading has ended */
     bool is_compacting;          /* a pass is under way */
     struct frame_batch *queues;  /* the batches that wait, in one queue for each origin */
+    struct frame_batch *copies;  /* likewise, of released batches that were dropped (stream/ties.c) */
     _Atomic uint32_t drop_round; /* that it has carried out. The cluster thread reads it too */
     uint32_t members_round;
     uint64_t records_at_pass;
@@ -175,8 +176,9 @@ struct cluster_position {
     _Atomic uint64_t exposed;  /* clients may have seen so much */
     _Atomic uint64_t listed;   /* ... and this node's frames name so much of that */
     _Atomic uint64_t barred;   /* ... or have barriers for so much, which also count in a partial cluster */
-    _Atomic uint64_t released; /* tied frames up to here may be applied (stream/replog.c) */
+    _Atomic uint64_t released; /* tied frames up to here may be applied (stream/ties.c) */
 };
+#define RELEASE_IS_STOPPED (UINT64_C(1) << 63) /* in `released`: a shard has dropped a batch */
 
 /* A problem that an operator should fix (trouble.c). */
 #define CLUSTER_ORIGINS_MANY 3500 /* from here on, operators are warned of ORIGINS_MAX */
@@ -273,6 +275,8 @@ struct cluster {
     _Atomic uint32_t members_round;     /* rises after these three have changed */
     _Atomic int64_t crowded_us;         /* since when links pause because too much input is unapplied; or 0 */
     _Atomic uint32_t drop_round;        /* rises when batches that wait have to be dropped */
+    _Atomic bool keeps_copies;          /* ... of the released ones. Otherwise earlier copies go too */
+    _Atomic uint64_t copied_bytes;      /* of these copies */
     _Atomic uint64_t first_exchange;    /* receivers with a lower number are cancelled */
     _Atomic uint64_t joinable_exchange; /* tied exchanges up to this number may join (repair/pass.c) */
     _Atomic bool has_full_lane;         /* a shard's writes wait for the next frame */
@@ -411,6 +415,11 @@ static inline void cluster_expose(struct cluster *cluster, uint16_t alias, uint6
     _Atomic uint64_t *exposed = &cluster->positions[alias].exposed;
     for (uint64_t old = atomic_load(exposed); old < position;)
         if (atomic_compare_exchange_weak(exposed, &old, position)) return;
+}
+
+static inline uint64_t cluster_released(const struct cluster *cluster, uint16_t alias)
+{
+    return atomic_load(&cluster->positions[alias].released) & ~RELEASE_IS_STOPPED;
 }
 
 void cluster_member_host(const struct cluster_member *member, char host[MEMBER_ADDRESS_HOST_MAX]);

@@ -49,7 +49,7 @@ struct replog {
     struct bitmap256 overflowed;  /* the partitions of such frames, if there are far peers */
     uint64_t received;            /* no frame up to here will be taken any more */
     uint64_t unbroken;            /* frames lead from `complete` up to here, and need no repair */
-    uint64_t held;                /* the last tied frame that was not released when it arrived */
+    uint64_t tied, held;          /* the last tied frame; the last that was not released when it arrived */
     uint64_t messages_from;       /* the first position whose pub/sub messages are delivered; 0: unknown */
     bool doubts_messages;         /* that is from a relay, which may lag: none are delivered yet */
     uint64_t exposed, listed;     /* as in struct cluster_position, at this node's last cut */
@@ -310,10 +310,10 @@ struct cluster_thread {
     struct replog *logs[ORIGINS_MAX], *all_logs, *own;
     size_t log_bytes, unapplied_bytes;
     uint64_t applied_bytes, fetched_bytes; /* since the start: of peers' frames; of replies to repairs */
-    int64_t dropped_us;
-    uint64_t cutting;             /* the epoch that is being taken; 0: none */
-    int64_t cut_us, interval_us;  /* the time of its last frame, and the time between two */
-    struct frame_traffic traffic; /* since the last tick */
+    int64_t dropped_us, copies_wanted_us;  /* see stream/ties.c */
+    uint64_t cutting;                      /* the epoch that is being taken; 0: none */
+    int64_t cut_us, interval_us;           /* the time of its last frame, and the time between two */
+    struct frame_traffic traffic;          /* since the last tick */
     /* this node's reports */
     struct vector_report *draft; /* scratch memory */
     bool is_collecting, wants_round;
@@ -449,6 +449,15 @@ unsigned retire_listed_max(const struct cluster_thread *t);     /* ended origins
 void subscribers_send(struct cluster_link *link, struct link_follow *follow); /* if anything is due */
 void subscribers_end_follow(struct link_follow *follow);
 
+/* ---- stream/ties.c ---- */
+/* How far a log's frames lead on from a position, without a gap, a dropped batch or an unapplied barrier. */
+uint64_t ties_reach(const struct replog *log, uint64_t position);
+/* All up to the position is here, or is being merged. Releases the tied frames that lead on from it. */
+void ties_release(struct cluster_thread *t, struct replog *log, uint64_t position);
+void ties_take_frame(struct cluster_thread *t, struct replog *log, struct frame *frame); /* a peer's */
+void ties_drop_waiting(struct cluster_thread *t, bool keeps_copies); /* in all partitions */
+bool ties_are_dropping(const struct cluster *cluster);               /* some have yet to do that */
+
 /* ---- stream/credit.c ---- */
 void credit_pause(struct cluster_link *link); /* asks the peer to hold its writes for a moment */
 void credit_end_pause(struct cluster_link *link);
@@ -475,10 +484,6 @@ static inline struct frame *replog_at(const struct replog *log, size_t index)
 bool replog_append(struct cluster_thread *t, struct replog *log, struct frame *frame);
 void replog_deliver(struct cluster_thread *t, struct frame *frame); /* to the partitions' inboxes */
 void replog_raise_complete(struct cluster_thread *t, struct replog *log, uint64_t position);
-/* How far its frames lead on from a position, without a gap, a dropped batch or an unapplied barrier. */
-uint64_t replog_reach(const struct replog *log, uint64_t position);
-/* All up to the position is here, or is being merged. Releases the tied frames that lead on from it. */
-void replog_release(struct cluster_thread *t, struct replog *log, uint64_t position);
 uint64_t replog_input_limit(const struct cluster_thread *t); /* bytes that may wait; then the links pause */
 /* Up to here all members have it complete. */
 uint64_t replog_everywhere(const struct cluster_thread *t, const struct replog *log);
@@ -515,7 +520,7 @@ size_t routes_kept_bytes(const struct cluster_thread *t);
 void repair_pass_begin(struct cluster_thread *t, struct cluster_link *link,
                        const struct membership_effect *effect);
 void repair_pass_cancel(struct cluster_thread *t);
-bool repair_is_first_copy(const struct cluster_thread *t); /* it is getting partitions that it has not had */
+bool repair_ignores_moves(const struct cluster_thread *t); /* only large operations tie partitions */
 void repair_pass_deliver(struct cluster_thread *t, struct parcel *parcel); /* to its partition */
 void repair_pass_interrupt(struct cluster_thread *t, bool may_resume); /* with the next link to its source */
 void repair_pass_restart(struct cluster_thread *t); /* for the peer's newest report; what is staged stays */
@@ -525,6 +530,7 @@ struct vector_report *repair_pass_staged_report(const struct cluster_thread *t);
 
 /* ---- causal/causal.c ---- */
 bool causal_stages(const struct cluster_thread *t); /* do repairs stop before their join? */
+bool causal_has_served(const struct cluster_thread *t);
 void causal_begin_again(struct cluster_thread *t); /* the node has stopped serving, to join another cluster */
 bool causal_holds_reports(const struct cluster_thread *t); /* or frames, for a job */
 bool causal_needs_room(const struct cluster_thread *t);    /* for the frames that a staged repair needs */

@@ -30,6 +30,7 @@ const struct cluster_protocol *const cluster_protocols[] = {
     &repair_protocol,
     &echo_protocol,
     &credit_protocol,
+    &ties_protocol,
     &aliases_protocol, /* the first to fill a link: other messages use the aliases */
     &fences_protocol,  /* before all that may carry a pub/sub message */
     &home_view_protocol,

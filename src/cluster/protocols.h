@@ -64,7 +64,7 @@ extern const struct cluster_protocol barrier_protocol, clock_protocol, membershi
     event_feeds_protocol, event_listener_protocol, fences_protocol, staleness_protocol, departure_protocol,
     admission_protocol, newcomer_protocol, split_protocol, transit_out_protocol, echo_protocol,
     withheld_protocol, distance_protocol, gateway_protocol, partial_protocol, route_protocol,
-    site_status_protocol, state_write_protocol, stored_table_protocol, credit_protocol;
+    site_status_protocol, state_write_protocol, stored_table_protocol, credit_protocol, ties_protocol;
 extern const struct cluster_protocol *const cluster_protocols[]; /* ends with NULL */
 
 #define FOR_PROTOCOLS(p)                                                                                     \

@@ -47,7 +47,7 @@ uint64_t cluster_memory_bytes(const struct cluster *cluster)
            (uint64_t)atomic_load(&cluster->crdt.queue_bytes) + atomic_load(&cluster->tree_bytes) +
            atomic_load(&cluster->link_bytes) + counts_bytes(cluster->subscribers) +
            atomic_load(&cluster->home.ring_bytes) + atomic_load(&cluster->events.queued_bytes) +
-           atomic_load(&cluster->events.unpublished_bytes);
+           atomic_load(&cluster->events.unpublished_bytes) + atomic_load(&cluster->copied_bytes);
 }
 
 void status_publish_table(struct cluster_thread *t)

@@ -109,6 +109,16 @@ static uint64_t find_unconfirmed(struct cluster_thread *t)
     return unconfirmed;
 }
 
+bool causal_count_join(struct cluster *cluster, unsigned source)
+{
+    struct causal_shared *shared = &cluster->causal;
+    for (uint64_t joins = atomic_load(&shared->joins); joins & CAUSAL_MAY_JOIN;) {
+        atomic_fetch_or(&shared->sources, UINT64_C(1) << source);
+        if (atomic_compare_exchange_weak(&shared->joins, &joins, joins + CAUSAL_ONE_JOIN)) return true;
+    }
+    return false;
+}
+
 static void catch_up(struct cluster_thread *t)
 {
     struct causal_shared *shared = &t->shared->causal;
@@ -170,8 +180,7 @@ static void settle(struct cluster_thread *t)
                     "No peer has all causes of the last changes of node %u. Clients may see these changes "
                     "without them",
                     incomplete->node);
-        atomic_fetch_add(&t->shared->drop_round, 1); /* or the rest would appear by partition later */
-        cluster_visit(t, bitmap_all());
+        ties_drop_waiting(t, false); /* or the rest would appear by partition later */
     }
     for (struct replog *log = t->all_logs; log; log = log->next) {
         cluster_expose(t->shared, log->alias, log->causal.unordered);
@@ -328,6 +337,11 @@ void causal_begin_again(struct cluster_thread *t)
 bool causal_stages(const struct cluster_thread *t)
 {
     return t->shared->is_causal && keeps_order(t);
+}
+
+bool causal_has_served(const struct cluster_thread *t)
+{
+    return t->causal->has_served;
 }
 
 bool causal_holds_reports(const struct cluster_thread *t)

@@ -11,7 +11,7 @@
  * refreshed. That takes only the keys that have changed since, so each attempt needs fewer frames than the
  * one before.
  *
- * At its start a node has no state to keep, and catches up by partition without serving. It goes back to that
+ * At its start a node catches up as other nodes do (repair/pass.c), without serving. It goes back to that
  * only if it cannot use its disk for a large repair, or a join fails halfway:
  *
  *               the repair cannot be staged                no shard serves
@@ -67,6 +67,10 @@ struct causal_shared {
     _Atomic bool lacks_disk;         /* the repair under way could not write its overflow */
     _Atomic uint64_t serving_shards; /* those that may be running clients' commands */
 };
+
+struct cluster;
+/* Any thread, before a join by partition. False: the node's state does not allow one. */
+bool causal_count_join(struct cluster *cluster, unsigned source);
 
 /* ---- the cluster thread's own ---- */
 

@@ -51,6 +51,7 @@ static void forget(struct cluster_thread *t, struct replog *log)
     atomic_store(&position->exposed, 0);
     atomic_store(&position->listed, 0);
     atomic_store(&position->barred, 0);
+    atomic_store(&position->released, 0);
     atomic_store(&position->complete, 0);
     MARK("origins.stream_forgotten");
     aliases_release(t, log->alias);

@@ -62,7 +62,7 @@ struct parcel {
     uint64_t idle_digest; /* ... and this is the digest of the source's */
     /* PARCEL_START, PARCEL_COMPARE: the exchange avoids keeping these waiting for a round trip. */
     bool yields_to_clients;
-    bool is_first_copy; /* PARCEL_START, PARCEL_OPEN: only large operations count as ties */
+    bool ignores_moves; /* PARCEL_START, PARCEL_OPEN: only large operations count as ties */
     uint64_t tie;       /* PARCEL_REPLY, PARCEL_STAGED: see pass.c; or 0 */
     size_t len;
     char bytes[];

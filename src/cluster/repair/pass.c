@@ -6,8 +6,8 @@
  * (shard/exchange.c).
  *
  * An exchange usually merges its partition as soon as it has received all differences. A *staged* one waits
- * until all partitions that lack something of the report have theirs, and they are merged together. On a
- * causal node all are staged (causal/causal.h). Elsewhere only those with a *tie* are.
+ * until all partitions that lack something of the report have theirs, and they are merged together. Once a
+ * causal node has caught up, all are staged (causal/causal.h). Otherwise only those with a *tie* are.
  *
  * A tie protects an operation on several partitions, such as a RENAME. If a node merged only the removal, the
  * value would be lost with the source. So the source marks these partitions with the operation's position in
@@ -246,10 +246,11 @@ static void take_parcels(struct cluster_thread *t)
 
 /* ---- the pass ---- */
 
-/* Also true while a member runs 0.5.0: its clients cannot be slowed down, so ties might never be met. */
-bool repair_is_first_copy(const struct cluster_thread *t)
+/* The clients of 0.5.0 cannot be slowed down, so their ties might never be met. A causal node that has served
+ * shows no part of a repair anyway. */
+bool repair_ignores_moves(const struct cluster_thread *t)
 {
-    if (atomic_load(&t->shared->protocol) < PROTOCOL_0_6) return true;
+    if (atomic_load(&t->shared->protocol) < PROTOCOL_0_6 || causal_has_served(t)) return true;
     return t->spread.has_started ? !bitmap_covers(t->spread.serves, t->spread.takes) : !t->began_with_data;
 }
 
@@ -261,7 +262,7 @@ static bool start_exchange(struct cluster_thread *t, unsigned p)
                                           (uint16_t)p, ++t->exchanges, SLICE(""));
     if (!parcel) return false;
     parcel->yields_to_clients = link_is_long(pass->link);
-    parcel->is_first_copy = !pass->is_anti_entropy && repair_is_first_copy(t);
+    parcel->ignores_moves = !pass->is_anti_entropy && repair_ignores_moves(t);
     const struct vector_report *theirs = pass->link->log->report;
     parcel->needs_idle = pass->is_anti_entropy && !bitmap_has(&pass->wanted, p);
     if (parcel->needs_idle && theirs)
@@ -350,15 +351,6 @@ struct vector_report *repair_pass_staged_report(const struct cluster_thread *t)
     return bitmap_covers(pass->tried, shared_load(&check->todo)) ? report : NULL;
 }
 
-/* A partition that has yet to drop its waiting batches would break the stream after it was found whole. */
-static bool is_dropping(const struct cluster *cluster)
-{
-    const uint32_t round = atomic_load(&cluster->drop_round);
-    for (unsigned p = 0; p < PARTITION_COUNT; p++)
-        if (atomic_load(&cluster->partitions[p].drop_round) != round) return true;
-    return false;
-}
-
 /* The pauses get rarer, so that a line which is too slow for them does not keep stopping clients. */
 static void refresh_for_tie(struct cluster_thread *t)
 {
@@ -376,20 +368,22 @@ static void join_tied(struct cluster_thread *t)
 {
     struct repair_pass *pass = &t->repair;
     const struct vector_report *report = repair_pass_staged_report(t);
-    if (!report || is_dropping(t->shared)) return;
+    /* A partition that has yet to drop its waiting batches could still break the stream. */
+    if (!report || ties_are_dropping(t->shared)) return;
     struct replog *log = pass->link->log;
     const uint64_t position = vectors_own_position(report);
     /* 0.5.0 cannot pause, and ties only large operations. These must not keep its writes away for ever. */
     const bool can_wait = pass->link->protocol >= PROTOCOL_0_6 || !pass->is_overtaken;
-    if (pass->tie > replog_reach(log, position) && can_wait && !MUTANT(join_precedes_tie)) {
+    if (pass->tie > ties_reach(log, position) && can_wait && !MUTANT(join_precedes_tie)) {
         if (log->report && pass->tie <= vectors_own_position(log->report)) refresh_for_tie(t);
         return;
     }
+    if (t->shared->is_causal && !causal_count_join(t->shared, log->node)) return;
     atomic_store(&t->shared->joinable_exchange, t->exchanges);
     /* The next report then waits for all these joins, so that it names all of the operation for others. */
     shared_merge(&t->shared->changed, pass->staged);
     cluster_visit(t, pass->staged);
-    replog_release(t, log, position); /* a visit joins before it applies or drops anything */
+    ties_release(t, log, position); /* a visit joins before it applies or drops anything */
     credit_end_pause(pass->link);
     pass->running = pass->staged;
     pass->staged = (struct bitmap256){0};
@@ -414,7 +408,7 @@ static bool catch_up(struct cluster_thread *t)
     if (pass->has_stalled && awaits_newer_report(t)) return false;
     if (!bitmap_is_empty(&pass->running) && t->now_us > pass->refreshed_us + REFRESH_US) park(t);
     if (!bitmap_is_empty(&pass->tried) || is_stalled || pass->has_stalled) start_exchanges(t, lacking);
-    if (!t->shared->is_causal) join_tied(t);
+    if (!causal_stages(t)) join_tied(t);
     /* The partitions that have failed wait for the next pass, and do not hold up the others. */
     return pass->has_failed && bitmap_is_empty(&pass->running) && bitmap_covers(pass->tried, lacking);
 }

@@ -17,7 +17,7 @@
 
 #define KIND_IS_OPTIONAL   0x80U
 #define KIND_HAS_TIE       0x40U
-#define KIND_IS_FIRST_COPY 0x20U        /* since PROTOCOL_0_6 */
+#define KIND_IGNORES_MOVES 0x20U        /* since PROTOCOL_0_6 */
 #define ACK_BYTES          (128U << 10) /* are worth an acknowledgement before the next tick */
 
 struct routes {
@@ -91,11 +91,11 @@ static void send_parcels(struct cluster_link *link)
     while (route->waiting.first && buffer_len(&link->out) < enough) {
         if (awaits_frames(link, parcel_of(route->waiting.first))) return;
         struct parcel *parcel = end_wait(route);
-        const bool is_first_copy = parcel->is_first_copy && link->protocol >= PROTOCOL_0_6;
+        const bool ignores_moves = parcel->ignores_moves && link->protocol >= PROTOCOL_0_6;
         const size_t begun = peer_message_begin(link, LINK_PARCEL);
         write_byte(&link->out, parcel->kind | (parcel->is_optional ? KIND_IS_OPTIONAL : 0) |
                                    (parcel->tie ? KIND_HAS_TIE : 0) |
-                                   (is_first_copy ? KIND_IS_FIRST_COPY : 0));
+                                   (ignores_moves ? KIND_IGNORES_MOVES : 0));
         write_byte(&link->out, parcel->partition);
         write_varint(&link->out, parcel->exchange);
         if (parcel->tie) write_varint(&link->out, parcel->tie);
@@ -109,7 +109,7 @@ static void send_parcels(struct cluster_link *link)
 static void receive_parcel(struct cluster_link *link, struct reader *reader)
 {
     const uint8_t first = read_byte(reader);
-    const enum parcel_kind kind = first & ~(KIND_IS_OPTIONAL | KIND_HAS_TIE | KIND_IS_FIRST_COPY);
+    const enum parcel_kind kind = first & ~(KIND_IS_OPTIONAL | KIND_HAS_TIE | KIND_IGNORES_MOVES);
     const uint16_t partition = read_byte(reader);
     const uint64_t exchange = read_varint(reader);
     const uint64_t tie = first & KIND_HAS_TIE ? read_varint(reader) : 0;
@@ -123,7 +123,7 @@ static void receive_parcel(struct cluster_link *link, struct reader *reader)
     }
     parcel->last_alias = link->last_alias;
     parcel->is_optional = first & KIND_IS_OPTIONAL;
-    parcel->is_first_copy = first & KIND_IS_FIRST_COPY;
+    parcel->ignores_moves = first & KIND_IGNORES_MOVES;
     parcel->tie = parcel->is_optional && tie <= link->log->unbroken ? 0 : tie;
     if (kind == PARCEL_REPLY) link->thread->fetched_bytes += bytes.len;
     link->route->received++;

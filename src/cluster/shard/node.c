@@ -312,6 +312,7 @@ void peers_close(struct node *node)
     struct io *io = cluster->io;
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         peers_repair_free(&cluster->partitions[p]);
+        peers_free_copies(cluster, p);
         buffer_free(&cluster->archive_vectors.seen[p]);
         crdt_destroy(cluster->partitions[p].crdt);
     }

@@ -165,7 +165,8 @@ void peers_free_fibers(struct peers_shard *own);
 void peers_make_room(struct peers_shard *own); /* on shard 0, after the visits of an iteration */
 
 /* ---- stream/shard/apply.c; the partition is held ---- */
-void peers_enqueue(struct cluster_partition *part, struct frame_batch *batch);
+void peers_enqueue(struct frame_batch **queues, struct frame_batch *batch);
+void peers_free_copies(struct cluster *cluster, unsigned partition);
 enum peers_progress peers_apply(struct peers_shard *own, unsigned partition, int64_t until_us);
 enum peers_progress peers_drop(struct peers_shard *own, unsigned partition); /* all of it */
 void peers_drop_waiting(struct peers_shard *own, unsigned partition);
@@ -212,7 +213,6 @@ void peers_take_ranks(struct peers_shard *own, struct ranks_letter *letter); /* 
 void peers_causal_run(struct peers_shard *own); /* on shard 0, after its visits */
 /* `serves` of the cluster has changed. Returns whether this shard serves. */
 bool peers_causal_follow_gate(struct peers_shard *own, bool serves);
-bool peers_causal_may_join(struct cluster *cluster, unsigned source); /* by partition; it is counted */
 
 /* ---- repair/shard/difference.c ---- */
 void peers_note_joined_key(struct peers_shard *own, const struct record *record);

@@ -25,7 +25,7 @@ static void take_letters(struct peers_shard *own, struct cluster_partition *part
     for (struct letter *letter = inbox_take(&part->inbox), *next; letter; letter = next) {
         next = letter->next;
         if (letter->kind == CLUSTER_BATCH)
-            peers_enqueue(part, OWNER_OF(letter, struct frame_batch, letter));
+            peers_enqueue(&part->queues, OWNER_OF(letter, struct frame_batch, letter));
         else if (letter->kind == CLUSTER_RANKS)
             peers_take_ranks(own, OWNER_OF(letter, struct ranks_letter, letter));
         else

@@ -313,6 +313,7 @@ struct frame *frame_parse(uint8_t *message, size_t len, const struct frame_sende
         frame->batches[i].frame = frame;
     }
     atomic_init(&frame->pending, frame->batch_count);
+    atomic_init(&frame->unchecked, frame->has_barrier ? frame->batch_count : 0);
     return frame;
 }
 

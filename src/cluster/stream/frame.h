@@ -22,7 +22,7 @@ enum frame_kind {
     FRAME_CHANGE,
     /* Nothing after it is applied before its vector is covered: the origin has got so much by loading or by a
      * repair. Its bytes may be an eviction notice (crdt/partition/notices.h). One with neither a vector nor
-     * bytes says that the frame has an operation on several partitions (repair/pass.c). */
+     * bytes says that the frame has an operation on several partitions (ties.c). */
     FRAME_BARRIER,
     FRAME_MESSAGE, /* PUBLISH: the channel with its length, then the message */
     FRAME_SHARD_MESSAGE,
@@ -55,6 +55,7 @@ struct frame_batch {
     struct slice entries;
     uint16_t partition;
     /* The partition's holder's: */
+    bool is_checked;                       /* see `unchecked` */
     uint32_t done;                         /* entries */
     struct frame_batch *next_queue, *last; /* of the first in a queue */
 };
@@ -73,6 +74,7 @@ struct frame {
     bool is_history;             /* its messages are only relayed, not delivered */
     struct frame_batch *batches; /* NULL once it has been applied, and in this node's own */
     _Atomic uint32_t pending;    /* batches that shards still have */
+    _Atomic uint32_t unchecked;  /* batches whose barriers may be those of a large operation */
     _Atomic bool is_damaged;     /* a batch was dropped */
     _Atomic bool needs_repair;   /* a barrier names changes of its own origin that no frame has brought */
     /* The cluster thread's: */

@@ -1,11 +1,7 @@
 /* Replication logs: the recent frames of each origin, and how far each origin is complete here.
  *
  * A frame stays until it has been applied here, is complete on all members, and has been sent to all that
- * follow its origin. Beyond `cluster-backlog-size` applied frames go regardless.
- *
- * A frame is applied by partition. Behind a gap, a dropped batch or a barrier, some partitions may have to
- * wait for a repair. So there a *tied* frame, which has an operation on several partitions, waits in all of
- * them. It is then applied or dropped whole. */
+ * follow its origin. Beyond `cluster-backlog-size` applied frames go regardless. */
 #include "cluster/internal.h"
 
 #include "shard/pubsub/counts.h"
@@ -82,38 +78,6 @@ void replog_deliver(struct cluster_thread *t, struct frame *frame)
     cluster_visit(t, touched);
 }
 
-static bool leads_on(const struct frame *frame, uint64_t position)
-{
-    return frame->after <= position && !atomic_load(&frame->is_damaged);
-}
-
-uint64_t replog_reach(const struct replog *log, uint64_t position)
-{
-    if (position < log->complete) position = log->complete;
-    if (position >= log->received) return position;
-    for (size_t i = replog_find(log, position); i < log->count; i++) {
-        const struct frame *frame = replog_at(log, i);
-        const bool may_wait = frame->has_barrier && atomic_load(&frame->pending); /* before `is_damaged` */
-        if (may_wait || !leads_on(frame, position)) break;
-        position = frame->position;
-    }
-    return position;
-}
-
-void replog_release(struct cluster_thread *t, struct replog *log, uint64_t position)
-{
-    _Atomic uint64_t *released = &t->shared->positions[log->alias].released;
-    const uint64_t before = atomic_load(released);
-    position = log->unbroken = replog_reach(log, position > log->unbroken ? position : log->unbroken);
-    const size_t next = position < log->received ? replog_find(log, position) : log->count;
-    /* A barrier holds up the frames behind it. Its own must be applied to find out whether it is met. */
-    if (next < log->count && leads_on(replog_at(log, next), position))
-        position = replog_at(log, next)->position;
-    if (position <= before) return;
-    atomic_store(released, position);
-    if (log->held > before) cluster_visit(t, bitmap_all());
-}
-
 static void note_names(struct cluster_thread *t, struct replog *log, const struct frame *frame)
 {
     uint16_t alias;
@@ -150,10 +114,7 @@ bool replog_append(struct cluster_thread *t, struct replog *log, struct frame *f
         return true;
     }
     t->unapplied_bytes += frame_bytes(frame);
-    frame->is_tied &= !t->shared->is_causal && !repair_is_first_copy(t);
-    replog_release(t, log, 0);
-    if (frame->is_tied && frame->position > atomic_load(&t->shared->positions[log->alias].released))
-        log->held = frame->position;
+    ties_take_frame(t, log, frame);
     if (!frame->batch_count || t->shared->is_causal) return true;
     cluster_expose(t->shared, log->alias, frame->position); /* before clients can see it */
     replog_deliver(t, frame);
@@ -262,7 +223,7 @@ static void remove_first(struct cluster_thread *t, struct replog *log, bool is_n
 
 bool replog_drop_until(struct cluster_thread *t, int64_t until_us)
 {
-    bool has_all = true;
+    bool has_all = !atomic_load(&t->shared->copied_bytes);
     for (struct replog *log = t->all_logs; log; log = log->next) {
         while (log->applied && replog_at(log, 0)->made_us <= until_us) remove_first(t, log, true);
         has_all &= !log->count || replog_at(log, 0)->made_us > until_us;
@@ -349,11 +310,7 @@ static void steer_input(struct cluster_thread *t)
     bool drops = is_crowded && would_help && t->now_us >= atomic_load(crowded_us) + CROWDED_US;
     for (const struct replog *log = t->all_logs; log; log = log->next)
         drops |= log->applied < log->count && t->now_us >= replog_at(log, log->applied)->made_us + STUCK_US;
-    if (drops && t->now_us >= t->dropped_us + CROWDED_US) {
-        t->dropped_us = t->now_us;
-        atomic_fetch_add(&t->shared->drop_round, 1);
-        cluster_visit(t, bitmap_all());
-    }
+    if (drops && t->now_us >= t->dropped_us + CROWDED_US) ties_drop_waiting(t, true);
     for (struct cluster_link *link = t->links; link; link = link->next)
         if (link->state == LINK_OPEN) link_set_crowded(link, is_crowded || arrivals_holds(link));
 }
@@ -366,7 +323,7 @@ void replog_step(struct cluster_thread *t)
         for (struct replog *log = t->all_logs; log; log = log->next) goes_on |= advance(t, log);
     }
     for (struct replog *log = t->all_logs; log; log = log->next) {
-        if (log != t->own && log->unbroken < log->received) replog_release(t, log, 0);
+        if (log != t->own && log->unbroken < log->received) ties_release(t, log, 0);
         if (log->applied) trim(t, log);
     }
     keep_bound(t);

@@ -22,9 +22,11 @@ static bool may_get_late_changes(const struct cluster_thread *t)
 {
     for (const struct cluster_link *link = t->links; link; link = link->next)
         if (link->state == LINK_OPEN && has_ended(t, link->log)) return true;
-    for (const struct replog *log = t->all_logs; log; log = log->next)
-        if (has_ended(t, log) && log->count && replog_at(log, log->count - 1)->position > log->complete)
-            return true;
+    for (const struct replog *log = t->all_logs; log; log = log->next) {
+        if (!has_ended(t, log)) continue;
+        if (log->count && replog_at(log, log->count - 1)->position > log->complete) return true;
+        if (atomic_load(&t->shared->copied_bytes) && log->tied > log->complete) return true;
+    }
     return false;
 }
 

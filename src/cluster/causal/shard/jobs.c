@@ -360,13 +360,3 @@ bool peers_causal_follow_gate(struct peers_shard *own, bool serves)
     own->lane->wakes |= !serves;
     return serves;
 }
-
-bool peers_causal_may_join(struct cluster *cluster, unsigned source)
-{
-    struct causal_shared *shared = &cluster->causal;
-    for (uint64_t joins = atomic_load(&shared->joins); joins & CAUSAL_MAY_JOIN;) {
-        atomic_fetch_or(&shared->sources, UINT64_C(1) << source);
-        if (atomic_compare_exchange_weak(&shared->joins, &joins, joins + CAUSAL_ONE_JOIN)) return true;
-    }
-    return false;
-}

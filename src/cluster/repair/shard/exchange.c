@@ -20,7 +20,7 @@ static uint64_t find_tie(const struct cluster *cluster, const struct parcel *to,
 {
     const struct cluster_partition *part = &cluster->partitions[to->partition];
     if (kind == PARCEL_STAGED) return part->receiver->tie;
-    const uint64_t tie = to->is_first_copy ? part->large_tie : part->tie;
+    const uint64_t tie = to->ignores_moves ? part->large_tie : part->tie;
     const bool is_lacking = tie > atomic_load(&cluster->common_position) &&
                             tie > atomic_load(&cluster->nodes[to->route->node].acked);
     return kind == PARCEL_REPLY && is_lacking ? tie : 0;
@@ -33,7 +33,7 @@ bool exchange_answer(struct peers_shard *own, const struct parcel *to, enum parc
     if (!parcel) return false;
     parcel->is_optional =
         kind == PARCEL_OPEN ? to->kind == PARCEL_COMPARE : kind == PARCEL_REPLY && to->is_optional;
-    parcel->is_first_copy = kind == PARCEL_OPEN && to->is_first_copy;
+    parcel->ignores_moves = kind == PARCEL_OPEN && to->ignores_moves;
     parcel->tie = find_tie(own->cluster, to, kind);
     exchange_post(own, parcel);
     return true;
@@ -131,7 +131,7 @@ static void open_source(struct peers_shard *own, struct cluster_partition *part,
     }
     repair_source_send_confirmed(exchange->source, parcel->route->node);
     exchange->first->is_optional = parcel->is_optional;
-    exchange->first->is_first_copy = parcel->is_first_copy;
+    exchange->first->ignores_moves = parcel->ignores_moves;
     exchange->next = part->sources;
     part->sources = exchange;
     queue_input(exchange, parcel);

@@ -278,8 +278,10 @@ bool peers_repair_join(struct peers_shard *own, unsigned partition)
 
 static bool may_join(struct peers_shard *own, const struct cluster_exchange *exchange)
 {
-    return own->cluster->is_causal ? peers_causal_may_join(own->cluster, exchange->first->route->node)
-                                   : is_due_to_join(own, exchange);
+    if (is_due_to_join(own, exchange)) return true;
+    const bool is_tied = exchange->tie && !exchange->first->ignores_moves && !MUTANT(causal_start_is_untied);
+    return own->cluster->is_causal && !is_tied &&
+           causal_count_join(own->cluster, exchange->first->route->node);
 }
 
 /* New changes wait for other partitions on a causal node, and if they are tied. Anti-entropy leaves these to

@@ -4,14 +4,21 @@
 
 #include "base/mutant.h"
 
+/* Of several batches of one queue. The frame is only a head. */
+struct batch_copy {
+    struct frame_batch batch;
+    struct frame frame;
+    char entries[];
+};
+
 static struct frame_batch *next_in_queue(const struct frame_batch *batch)
 {
     return batch->letter.next ? OWNER_OF(batch->letter.next, struct frame_batch, letter) : NULL;
 }
 
-void peers_enqueue(struct cluster_partition *part, struct frame_batch *batch)
+void peers_enqueue(struct frame_batch **queues, struct frame_batch *batch)
 {
-    struct frame_batch **at = &part->queues;
+    struct frame_batch **at = queues;
     while (*at && (*at)->frame->alias != batch->frame->alias) at = &(*at)->next_queue;
     batch->letter.next = NULL;
     if (*at)
@@ -55,11 +62,30 @@ static bool is_outdated(const struct cluster *cluster, const struct frame *frame
     return frame->position <= atomic_load(&cluster->positions[frame->alias].complete);
 }
 
-/* Another of its partitions may be waiting for a repair that never comes. */
-static bool is_held(const struct cluster *cluster, const struct frame *frame)
+static bool has_large_operation(struct peers_shard *own, const struct frame_batch *batch)
 {
-    if (MUTANT(tied_frame_passes_gap)) return false;
-    return frame->is_tied && frame->position > atomic_load(&cluster->positions[frame->alias].released);
+    struct frame_reader reader = frame_reader_of(batch, &own->scratch);
+    struct frame_entry entry;
+    while (!MUTANT(move_passes_large_operation) && frame_next(&reader, &entry))
+        if (entry.kind == FRAME_BARRIER && !entry.bytes.len &&
+            peers_bulk_is_lacking(own, batch, entry.seen, reader.last_dot, nullptr))
+            return true;
+    return reader.bytes.failed;
+}
+
+/* T1 and T2 of ../ties.c. */
+static bool is_held(struct peers_shard *own, struct frame_batch *batch)
+{
+    struct frame *frame = batch->frame;
+    if (!frame->is_tied || frame->position <= cluster_released(own->cluster, frame->alias) ||
+        is_outdated(own->cluster, frame) || MUTANT(tied_frame_passes_gap))
+        return false;
+    if (!frame->has_barrier || batch->is_checked) return true;
+    batch->is_checked =
+        shared_has(&own->cluster->spread.ignored, batch->partition) || !has_large_operation(own, batch);
+    if (!batch->is_checked) atomic_store(&frame->needs_repair, true);
+    own->lane->wakes |= batch->is_checked && atomic_fetch_sub(&frame->unchecked, 1) == 1;
+    return true;
 }
 
 bool peers_apply_batch(struct peers_shard *own, struct frame_batch *batch, bool *is_short)
@@ -71,7 +97,6 @@ bool peers_apply_batch(struct peers_shard *own, struct frame_batch *batch, bool 
     uint64_t merged = 0;
     const bool is_unheld = shared_has(&own->cluster->spread.ignored, batch->partition);
     const bool is_ignored = is_unheld || is_outdated(own->cluster, batch->frame);
-    if (!is_ignored && is_held(own->cluster, batch->frame)) return false;
     for (uint32_t index = 0; frame_next(&reader, &entry); index++) {
         if (index < batch->done) continue;
         if (is_ignored && entry.kind <= FRAME_BARRIER)
@@ -99,16 +124,46 @@ bool peers_apply_batch(struct peers_shard *own, struct frame_batch *batch, bool 
     return result != CRDT_WAITS && result != CRDT_NO_MEMORY && !reader.bytes.failed;
 }
 
+static void free_first_copy(struct cluster *cluster, struct frame_batch **at)
+{
+    struct batch_copy *copy = OWNER_OF(*at, struct batch_copy, batch);
+    dequeue(at);
+    atomic_fetch_sub(&cluster->copied_bytes, sizeof *copy + copy->batch.entries.len);
+    free(copy);
+}
+
+void peers_free_copies(struct cluster *cluster, unsigned partition)
+{
+    for (struct frame_batch **at = &cluster->partitions[partition].copies; *at;) free_first_copy(cluster, at);
+}
+
+/* True: something was applied. Its frame has counted as dropped, so peers learn of that as of a repair. */
+static bool apply_copies(struct peers_shard *own, unsigned partition, bool *is_short)
+{
+    bool has_moved = false;
+    for (struct frame_batch **at = &own->cluster->partitions[partition].copies, *batch; (batch = *at);) {
+        const uint32_t done = batch->done;
+        const bool is_done = peers_apply_batch(own, batch, is_short);
+        has_moved |= batch->done != done;
+        if (is_done)
+            free_first_copy(own->cluster, at);
+        else
+            at = &batch->next_queue;
+    }
+    if (has_moved) shared_add(&own->cluster->barriers, partition);
+    return has_moved;
+}
+
 static enum peers_progress apply_queues(struct peers_shard *own, unsigned partition, int64_t until_us)
 {
     struct cluster_partition *part = &own->cluster->partitions[partition];
     bool is_short = false;
     unsigned applied = 0;
-    for (bool has_moved = true; has_moved && part->queues;) {
-        has_moved = false;
+    for (bool has_moved = true; has_moved;) {
+        has_moved = UNLIKELY(part->copies != nullptr) && apply_copies(own, partition, &is_short);
         for (struct frame_batch **at = &part->queues, *batch; (batch = *at);) {
             const uint32_t done = batch->done;
-            const bool is_done = peers_apply_batch(own, batch, &is_short);
+            const bool is_done = !is_held(own, batch) && peers_apply_batch(own, batch, &is_short);
             has_moved |= batch->done != done;
             if (!is_done) {
                 at = &batch->next_queue;
@@ -123,13 +178,13 @@ static enum peers_progress apply_queues(struct peers_shard *own, unsigned partit
                 return PEERS_MORE;
         }
     }
-    return is_short && part->queues ? PEERS_LATER : PEERS_IDLE;
+    return is_short && (part->queues || part->copies) ? PEERS_LATER : PEERS_IDLE;
 }
 
 enum peers_progress peers_apply(struct peers_shard *own, unsigned partition, int64_t until_us)
 {
     struct cluster_partition *part = &own->cluster->partitions[partition];
-    if (!part->queues) return PEERS_IDLE;
+    if (!part->queues && !part->copies) return PEERS_IDLE;
     crdt_begin_run(part->crdt);
     const enum peers_progress progress = apply_queues(own, partition, until_us);
     crdt_end_run(part->crdt);
@@ -147,9 +202,38 @@ static void publish_rest(struct peers_shard *own, const struct frame_batch *batc
     if (reader.bytes.failed) pubsub_lose(own->shard);
 }
 
+/* T3 and T4 of ../ties.c. The copy has no messages to publish. */
+static void copy_released(struct cluster *cluster, const struct frame_batch *first)
+{
+    struct cluster_position *origin = &cluster->positions[first->frame->alias];
+    const uint64_t released = atomic_fetch_or(&origin->released, RELEASE_IS_STOPPED) & ~RELEASE_IS_STOPPED;
+    const struct frame_batch *end = first;
+    uint64_t position = 0;
+    size_t len = 0;
+    for (; end && end->frame->position <= released; end = next_in_queue(end)) {
+        position = end->frame->position;
+        len += end->entries.len;
+    }
+    if (position <= atomic_load(&origin->complete) || MUTANT(released_frame_is_dropped)) return;
+    struct batch_copy *copy = malloc(sizeof *copy + len);
+    if (!copy) return;
+    copy->frame = (struct frame){.alias = first->frame->alias, .position = position, .is_history = true};
+    copy->batch = (struct frame_batch){.frame = &copy->frame,
+                                       .entries = {copy->entries, len},
+                                       .partition = first->partition,
+                                       .done = first->done};
+    for (char *at = copy->entries; first != end; first = next_in_queue(first))
+        at = mempcpy(at, first->entries.ptr, first->entries.len);
+    atomic_fetch_add(&cluster->copied_bytes, sizeof *copy + len);
+    peers_enqueue(&cluster->partitions[copy->batch.partition].copies, &copy->batch);
+}
+
 void peers_drop_waiting(struct peers_shard *own, unsigned partition)
 {
     struct cluster_partition *part = &own->cluster->partitions[partition];
+    for (const struct frame_batch *first = part->queues; first; first = first->next_queue)
+        copy_released(own->cluster, first);
+    if (!atomic_load(&own->cluster->keeps_copies)) peers_free_copies(own->cluster, partition);
     for (struct frame_batch *batch; (batch = part->queues);) {
         dequeue(&part->queues);
         publish_rest(own, batch);
