@@ -351,7 +351,6 @@ class CacheLoad(NodeThreads):
     def __init__(self, cluster):
         super().__init__(cluster)
         self.turns = {node: [] for node in cluster.nodes}
-        self.pause_s = 0.02
 
     def wait(self, count):
         def are_done():
@@ -373,7 +372,7 @@ class CacheLoad(NodeThreads):
                         self.turns[node].append(turn)
             except (OSError, ConnectionClosed):     # it is being replaced
                 pass
-            time.sleep(self.pause_s)
+            time.sleep(0.02)
 
 
 @suite.test
@@ -383,10 +382,9 @@ def a_full_cache_rolls_under_load(t):
         with CacheLoad(cluster) as load:
             load.wait(60)
             true(int(cluster.nodes[1].info('stats')['evicted_keys']) > 0, 'it is full')
-            load.pause_s = 0.2      # nothing slows the clients of 0.5.0, so a busy machine must be able to keep up
             for s in cluster.nodes.values():
                 replace(s, t.options.server)
-                load.wait(10)
+                load.wait(15)
         cluster.settle()
         names = ['%d:%d' % (node, turn) for node, turns in load.turns.items() for turn in turns]
         for node, s in cluster.nodes.items():
