@@ -312,8 +312,10 @@ static bool is_in_the_way(const struct cluster *cluster, const struct cluster_pa
 {
     const struct parcel *first = part->receiver->first;
     if (first->kind != PARCEL_COMPARE || part->receiver->status >= REPAIR_STAGED) return false;
-    const bool yields_to_changes = first->needs_idle || atomic_load(&cluster->crowded_us);
-    return (part->queues && yields_to_changes && !MUTANT(comparison_holds_changes)) ||
+    const bool is_crowded = atomic_load(&cluster->crowded_us);
+    /* A causal node holds its frames outside the partitions. */
+    const bool holds_changes = part->queues || (cluster->is_causal && is_crowded);
+    return (holds_changes && (first->needs_idle || is_crowded) && !MUTANT(comparison_holds_changes)) ||
            (first->yields_to_clients && peers_repair_holds_writes(part));
 }
 
