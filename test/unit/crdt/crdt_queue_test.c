@@ -131,6 +131,25 @@ static void test_deletions_for_an_absent_member_stay_within_the_limit(void **sta
     world_end();
 }
 
+static void test_a_late_write_reads_only_a_small_part_of_the_files(void **state)
+{
+    enum { LIMIT_BYTES = 4 << 20, KEYS = 150000, WRITES = 10, WINDOW_BYTES = 4096 };
+    begin("late writes meet large files", 2, 0, LIMIT_BYTES);
+    world.skips_verify = true;
+    for (int i = 0; i < WRITES; i++) run(B, "SET k%d old", i * (KEYS - 1) / (WRITES - 1));
+    run(B, "SET other 1");
+    align_clocks(10);
+    for (int i = 0; i < KEYS; i++) run(A, "DEL k%d", i);
+    const uint64_t windows = (uint64_t)atomic_load(&A->shared->queue_file_bytes) / WINDOW_BYTES;
+    for (int i = 0; i <= WRITES; i++) {
+        scratch_reads = 0;
+        deliver(A, B, 1);
+        assert_in_range(scratch_reads, 1, windows / 2);
+    }
+    assert_int_equal(partition_keys(A->partition, 0), 1);
+    world_end();
+}
+
 static void test_a_failed_disk_is_reported_and_nodes_agree(void **state)
 {
     for (int fault = DISK_IS_FULL; fault <= DISK_IS_DAMAGED; fault++) {
@@ -470,6 +489,8 @@ static void test_stories_catch_each_mutant(void **state)
 int main(void)
 {
     int failed = cmocka_run_group_tests(stories, NULL, NULL);
+    const struct CMUnitTest costs[] = {world_test(test_a_late_write_reads_only_a_small_part_of_the_files)};
+    failed += cmocka_run_group_tests(costs, NULL, NULL);
 #ifdef WEFT_MUTANTS
     const struct CMUnitTest checks[] = {cmocka_unit_test(test_stories_catch_each_mutant)};
     failed += cmocka_run_group_tests(checks, NULL, NULL);

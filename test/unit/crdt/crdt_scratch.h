@@ -12,6 +12,7 @@
 struct partition;
 
 static enum { DISK_WORKS, DISK_IS_FULL, DISK_IS_DAMAGED } scratch_disk;
+static uint64_t scratch_reads;
 
 struct memory_file {
     struct io_scratch base;
@@ -28,6 +29,7 @@ static bool memory_file_append(struct io_scratch *file, const void *bytes, size_
 
 static bool memory_file_read(struct io_scratch *file, uint64_t offset, void *bytes, size_t len)
 {
+    scratch_reads++;
     memcpy(bytes, ((struct memory_file *)file)->bytes.begin + offset, len);
     if (scratch_disk == DISK_IS_DAMAGED) ((char *)bytes)[len - 1] ^= 1;
     return true;

@@ -8,6 +8,7 @@
 /* All zeros at first. It stays valid while the queue changes, and then also finds the new records. */
 struct queue_cursor {
     uint64_t position, file, offset;
+    uint64_t previous;    /* the link of the record that was last read from a file */
     uint64_t known_end;   /* for queue_take_growth() */
     struct buffer record; /* a copy, for the owner to free. `failed`: there was no memory */
 };

@@ -1,11 +1,15 @@
 /* The records that do not fit into memory, and a cursor over all records. See queue.h.
  *
  * Only whole files are dropped. There are two, so that one can go while a slow member keeps the other
- * growing. The files of all partitions together take no more than they leave free of the disk. */
+ * growing. The files of all partitions together take no more than they leave free of the disk.
+ *
+ * Each file is a chained hash table: a record links to the previous one of its bucket. Only the buckets are
+ * in memory, and their number is fixed, so the chains grow with the file. */
 #include "crdt/partition/queue/queue.h"
 
 #include <errno.h>
 #include <limits.h>
+#include <stdlib.h>
 
 #include "base/crc.h"
 #include "base/mark.h"
@@ -18,22 +22,38 @@
 /* In a file, in front of a record. */
 struct file_head {
     uint64_t position; /* that it had in memory */
-    uint32_t len, crc;
+    uint64_t previous; /* 1 + the offset of the next older record of its bucket, or 0 */
+    uint32_t len, crc; /* the checksum is seeded with `previous` */
 };
 
 /* ---- writing ---- */
 
+/* The buckets of one file in each partition take an eighth of the limit. Returns false without memory. */
+static bool add_buckets(const struct crdt *crdt, struct queue_file *file)
+{
+    const int64_t share = atomic_load(&crdt->node->queue_limit) / 8 / PARTITION_COUNT / sizeof *file->buckets;
+    const uint32_t count = share > QUEUE_BUCKETS_PER_SEARCH ? (uint32_t)share : QUEUE_BUCKETS_PER_SEARCH;
+    file->buckets = calloc(count, sizeof *file->buckets);
+    file->bucket_count = file->buckets ? count : 0;
+    return file->buckets != nullptr;
+}
+
 static void append(struct crdt *crdt, uint64_t position, struct slice record)
 {
     struct queue_file *file = &crdt->queue.files[1];
-    const struct file_head head = {position, (uint32_t)record.len, crc32c(0, record.ptr, record.len)};
     const struct key_message message = key_message_of(record);
+    const uint64_t hash = key_hash(crdt->partition->env, message.key);
     vector_add_all(&file->dots, message.missing);
-    if (!(message.flags & KEY_HAS_ENTRIES))
-        bitmap_add(&file->parts, key_hash(crdt->partition->env, message.key) >> 56);
+    if (!(message.flags & KEY_HAS_ENTRIES)) bitmap_add(&file->parts, hash >> 56);
+    if (!file->buckets && !add_buckets(crdt, file)) file->spill.error = -ENOMEM;
     if (file->spill.error) return;
-    if (!spill_append(&file->spill, &head, sizeof head) ||
-        !spill_append(&file->spill, record.ptr, record.len))
+    uint64_t *bucket = &file->buckets[(uint32_t)(hash + message.db) % file->bucket_count];
+    const uint64_t offset = file->spill.bytes;
+    const struct file_head head = {position, *bucket, (uint32_t)record.len,
+                                   crc32c((uint32_t)*bucket, record.ptr, record.len)};
+    if (spill_append(&file->spill, &head, sizeof head) && spill_append(&file->spill, record.ptr, record.len))
+        *bucket = offset + 1;
+    else
         file->spill.error = -ENOMEM;
 }
 
@@ -49,10 +69,10 @@ void queue_drop_older_file(struct crdt *crdt)
     struct queue_file dropped = queue->files[0];
     vector_merge(&queue->floor, &dropped.dots);
     vector_clear(&dropped.dots);
-    dropped.parts = (struct bitmap256){0};
     spill_free(&dropped.spill);
+    free(dropped.buckets);
     queue->files[0] = queue->files[1];
-    queue->files[1] = dropped;
+    queue->files[1] = (struct queue_file){.dots = dropped.dots};
     queue->first_file++;
 }
 
@@ -125,12 +145,13 @@ static bool read_record(struct crdt *crdt, struct spill *spill, struct queue_cur
     spill->context = crdt;
     const uint64_t at = cursor->offset + sizeof head;
     if (at > spill->bytes || !spill_read(spill, cursor->offset, &head, sizeof head) ||
-        head.len > spill->bytes - at)
+        head.len > spill->bytes - at || head.previous > cursor->offset)
         return false;
     cursor->offset = at + head.len;
+    cursor->previous = head.previous;
     if (head.position < cursor->position || !buffer_room(&cursor->record, head.len)) return true;
     if (!spill_read(spill, at, cursor->record.at, head.len) ||
-        crc32c(0, cursor->record.at, head.len) != head.crc)
+        crc32c((uint32_t)head.previous, cursor->record.at, head.len) != head.crc)
         return false;
     cursor->record.at += head.len;
     return true;
@@ -175,4 +196,59 @@ bool queue_next(struct crdt *crdt, struct queue_cursor *cursor, const struct vec
     if (buffer_len(record) && vector_covers_all(seen, key_message_of(buffer_contents(record)).missing))
         buffer_truncate(record, 0);
     return true;
+}
+
+/* ---- searching ---- */
+
+/* Appends to `found` the offsets of the records with that hash, newest first. */
+static void search_file(struct crdt *crdt, struct queue_file *file, uint32_t hash, struct buffer *record,
+                        struct buffer *found)
+{
+    struct queue_cursor cursor = {.previous = file->buckets[hash % file->bucket_count], .record = *record};
+    while (cursor.previous) {
+        const uint64_t offset = cursor.offset = cursor.previous - 1;
+        if (++crdt->cells_counted >= LIMIT(pause_cells)) crdt_offer_pause(crdt);
+        buffer_truncate(&cursor.record, 0);
+        if (!read_record(crdt, &file->spill, &cursor)) give_up_files(crdt);
+        if (!buffer_len(&cursor.record)) break;
+        const struct key_message message = key_message_of(buffer_contents(&cursor.record));
+        if ((uint32_t)(key_hash(crdt->partition->env, message.key) + message.db) == hash)
+            write_word(found, offset);
+    }
+    *record = cursor.record;
+}
+
+/* Likewise the positions of those in memory. */
+static void search_memory(const struct queue *queue, uint32_t hash, struct buffer *found)
+{
+    for (uint32_t link = queue->count ? queue->buckets[hash & queue->mask] : 0; link > queue->head;) {
+        const struct queue_node *node = queue_node_at(queue, link - 1);
+        if (node->hash == hash) write_word(found, queue->start + link - 1);
+        link = node->next;
+    }
+}
+
+bool queue_search(struct crdt *crdt, uint32_t hash, const struct vector *seen,
+                  void (*visit)(struct crdt *crdt, struct slice record))
+{
+    struct queue *queue = &crdt->queue;
+    struct queue_cursor cursor = {0};
+    struct buffer found = {0};
+    for (int place = 0; place <= 2; place++) { /* the two files, then memory */
+        if (place == 2)
+            search_memory(queue, hash, &found);
+        else if (queue->files[place].buckets && !vector_dominates(seen, &queue->files[place].dots))
+            search_file(crdt, &queue->files[place], hash, &cursor.record, &found);
+        for (size_t i = buffer_len(&found) / sizeof(uint64_t); i-- > 0;) {
+            cursor.file = queue->first_file + (uint64_t)place;
+            cursor.offset = ((const uint64_t *)found.begin)[i];
+            cursor.position = place == 2 ? cursor.offset : 0;
+            if (queue_next(crdt, &cursor, seen) && buffer_len(&cursor.record))
+                visit(crdt, buffer_contents(&cursor.record));
+        }
+        buffer_truncate(&found, 0);
+    }
+    buffer_free(&cursor.record);
+    buffer_free(&found);
+    return !cursor.record.failed && !found.failed;
 }

@@ -72,7 +72,8 @@ static void count(struct crdt *crdt)
     struct queue *queue = &crdt->queue;
     const struct spill *older = &queue->files[0].spill;
     const struct spill *newer = &queue->files[1].spill;
-    const size_t index_bytes = queue->buckets ? (queue->mask + 1) * sizeof *queue->buckets : 0;
+    const size_t index_bytes = (queue->buckets ? (queue->mask + 1) * sizeof *queue->buckets : 0) +
+                               queue_file_buckets(queue) * sizeof(uint64_t);
     const int64_t bytes = queue->bytes.end - queue->bytes.begin +
                           (int64_t)(index_bytes + older->memory_bytes + newer->memory_bytes);
     const int64_t file_bytes = (int64_t)(older->bytes + newer->bytes);

@@ -14,7 +14,7 @@
  *  Q3 A record goes only when all members have seen it. The exception is a file that cannot be written or
  *     read: then a late SET can outlive its DEL.
  *
- * Files have no index. A join with a vector that lacks some of their dots lists its key as a *suspect*, and
+ * A join never reads a file. If its vector lacks some of a file's dots, it lists its key as a *suspect*, and
  * a *sweep* applies the records of all suspects before the partition is read again.
  *
  * Repairs and snapshots carry the records and the floor, and a replay of the WAL makes them again. So the
@@ -72,6 +72,9 @@ void queue_clear(struct crdt *crdt);
 
 /* ---- overflow.c ---- */
 
+/* Reading the whole files costs about as much as one queue_search() for every so many buckets. */
+#define QUEUE_BUCKETS_PER_SEARCH 8
+
 static inline bool queue_files_are_seen(const struct crdt *crdt, const struct vector *seen)
 {
     const struct queue_file *files = crdt->queue.files;
@@ -79,10 +82,19 @@ static inline bool queue_files_are_seen(const struct crdt *crdt, const struct ve
            (vector_dominates(seen, &files[0].dots) && vector_dominates(seen, &files[1].dots));
 }
 
+static inline size_t queue_file_buckets(const struct queue *queue)
+{
+    return (size_t)queue->files[0].bucket_count + queue->files[1].bucket_count;
+}
+
 /* While no key is open: moves the oldest records to a file if the node's queues exceed their limit. */
 void queue_relieve(struct crdt *crdt);
 void queue_add_to_file(struct crdt *crdt, struct slice record);
 void queue_drop_older_file(struct crdt *crdt); /* into the floor */
+/* Visits the records that `seen` does not cover and whose key's hash plus database is `hash`, oldest first.
+ * It may visit others too. Returns false if it ran out of memory. */
+bool queue_search(struct crdt *crdt, uint32_t hash, const struct vector *seen,
+                  void (*visit)(struct crdt *crdt, struct slice record));
 
 /* ---- sweep.c ---- */
 

@@ -10,6 +10,8 @@ struct queue_file {
     struct spill spill;
     struct vector dots;     /* covers its records */
     struct bitmap256 parts; /* by the top of their hashes: the keys of those that are not a DEL */
+    uint64_t *buckets;      /* by a key's hash: 1 + the offset of the newest record of a chain */
+    uint32_t bucket_count;
 };
 
 struct queue {

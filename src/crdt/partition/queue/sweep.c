@@ -143,6 +143,23 @@ static size_t sort_suspects(uint64_t *all, size_t count)
     return unique;
 }
 
+static void apply_to_suspect(struct crdt *crdt, struct slice bytes)
+{
+    const struct buffer *suspects = &crdt->queue.suspects;
+    const struct key_message record = key_message_of(bytes);
+    const uint64_t wanted = suspect_of(crdt, record.db, record.key);
+    unsigned suspicion = SUSPICION_ANY; /* if the list ran out of memory, any key may belong on it */
+    if (!suspects->failed) {
+        const uint64_t *found = bsearch(&wanted, suspects->begin, buffer_len(suspects) / sizeof wanted,
+                                        sizeof wanted, compare_keys);
+        if (!found) return;
+        suspicion &= *found;
+    }
+    MARK("queue.sweep_finds_key");
+    if (!MUTANT(sweep_is_skipped)) apply(crdt, &record, &suspicion);
+}
+
+/* Looks a few suspects up one by one. For many, it is cheaper to read all records. */
 void queue_sweep(struct crdt *crdt)
 {
     struct queue *queue = &crdt->queue;
@@ -150,19 +167,17 @@ void queue_sweep(struct crdt *crdt)
     if (LIKELY(!buffer_len(&queue->suspects) && !queue->suspects.failed)) return;
     uint64_t *all = (uint64_t *)queue->suspects.begin;
     const size_t count = all ? sort_suspects(all, buffer_len(&queue->suspects) / sizeof *all) : 0;
+    buffer_truncate(&queue->suspects, count * sizeof *all);
     vector_copy(&queue->common, &queue->others);
     vector_intersect(&queue->common, &crdt->seen);
-    while (!MUTANT(sweep_is_skipped) && queue_next(crdt, &cursor, &queue->common)) {
+    bool reads_all = queue->suspects.failed || count > queue_file_buckets(queue) / QUEUE_BUCKETS_PER_SEARCH;
+    for (size_t i = 0; i < count && !reads_all; i++) {
+        const uint32_t hash = (uint32_t)(all[i] >> SUSPICION_BITS);
+        reads_all = !queue_search(crdt, hash, &queue->common, apply_to_suspect);
+    }
+    while (reads_all && queue_next(crdt, &cursor, &queue->common)) {
         if (++crdt->cells_counted >= LIMIT(pause_cells)) crdt_offer_pause(crdt);
-        if (!buffer_len(&cursor.record)) continue;
-        const struct key_message record = key_message_of(buffer_contents(&cursor.record));
-        const uint64_t wanted = suspect_of(crdt, record.db, record.key);
-        const uint64_t *found = count ? bsearch(&wanted, all, count, sizeof *all, compare_keys) : nullptr;
-        /* Without memory for the list, any key may be on it. */
-        const unsigned suspicion = queue->suspects.failed || !found ? SUSPICION_ANY : *found & SUSPICION_ANY;
-        if (!found && !queue->suspects.failed) continue;
-        MARK("queue.sweep_finds_key");
-        apply(crdt, &record, &suspicion);
+        if (buffer_len(&cursor.record)) apply_to_suspect(crdt, buffer_contents(&cursor.record));
     }
     buffer_free(&cursor.record);
     buffer_free(&queue->suspects);
