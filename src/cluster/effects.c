@@ -257,7 +257,6 @@ static void act(struct cluster_thread *t, const struct membership_effect *effect
     case DO_SET_MEMBERS: cluster_publish_members(t); return;
     case DO_SAVE: follow_table(t); return;
     case DO_REPORT: report(t, effect); return;
-    case DO_RENUMBER: CHECK(!"node IDs are configured"); return;
     default:
         link = link_find(t, effect->link);
         if (link) act_on_link(t, link, effect);

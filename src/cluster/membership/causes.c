@@ -17,7 +17,6 @@ static const char *const texts[CAUSE_COUNT] = {
     [CAUSE_SELF] = "The address is this node's own",
     [CAUSE_OTHER_NODE] = "The address belongs to another node by now",
     [CAUSE_DUPLICATE_LINK] = "There is another link to the same node",
-    [CAUSE_RENUMBERED] = "This node has changed its ID",
     [CAUSE_SEED_UNREACHABLE] = "This seed cannot be reached. Start that node, or correct cluster-seeds",
     [CAUSE_MEET_FAILED] = "CLUSTER MEET has reached nobody there. Name that node's cluster-port, too",
     [CAUSE_TOO_MANY_MEETS] = "Too many CLUSTER MEET commands are pending. Repeat this one in a few seconds",

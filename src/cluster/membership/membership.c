@@ -98,14 +98,6 @@ static void advance_start(struct membership *m)
 
 /* ---- the member table ---- */
 
-/* An automatic ID yields to a configured one, and else to the higher origin. Neither fact ever changes, so
- * the two cannot both yield and leave an entry without an owner. */
-static bool yields_to(const struct membership *m, const struct member_entry *rival)
-{
-    return m->options.has_automatic_id &&
-           (!(rival->flags & MEMBER_HAS_AUTOMATIC_ID) || m->status.origin < rival->origin);
-}
-
 static void hear_gossip(struct membership *m, struct link *link, const struct membership_event *event)
 {
     const uint64_t cluster_id = m->status.table.cluster_id;
@@ -178,7 +170,6 @@ static void claim_entry(struct membership *m)
     if (m->options.is_witness) own.flags |= MEMBER_IS_WITNESS;
     if (!own.address.host[0]) memcpy(own.address.host, m->observed_host, sizeof own.address.host);
     if (m->status.state == MEMBERSHIP_SERVING) own.flags |= MEMBER_IS_SERVING;
-    if (m->options.has_automatic_id) own.flags |= MEMBER_HAS_AUTOMATIC_ID;
     if (!member_entry_compare(&own, known)) return;
     bool has_rival = false;
     if (known->version && known->origin != own.origin) {
@@ -188,15 +179,7 @@ static void claim_entry(struct membership *m)
         has_rival = known->replaces == own.origin || m->lost_claims >= LOST_CLAIMS_MAX;
         own.replaces = known->origin;
     }
-    if (has_rival && !(known->flags & MEMBER_IS_FORGOTTEN)) {
-        unsigned id =
-            yields_to(m, known) ? member_table_free_id(&m->status.table, own.origin / ORIGIN_NODES) : 0;
-        report(m, CAUSE_DUPLICATE_ID, own_node(m), NULL);
-        if (id) { /* The rival's entry stays: it may be the only address to dial afterwards. */
-            emit(m, DO_RENUMBER, NULL)->node = id;
-            return;
-        }
-    }
+    if (has_rival && !(known->flags & MEMBER_IS_FORGOTTEN)) report(m, CAUSE_DUPLICATE_ID, own_node(m), NULL);
     /* Peers compact without a forgotten node, so tell them of its return before it repairs from them. */
     for (unsigned i = 0; i < m->link_end && known->flags & MEMBER_IS_FORGOTTEN; i++)
         m->links[i].gossiped_ms = 0;
@@ -276,17 +259,6 @@ static void forget(struct membership *m, unsigned node)
         entry->version = MEMBER_VERSION_NOTES; /* it may have got there */
     if (entry->version < INT64_MAX - FORGET_LEAD) entry->version += FORGET_LEAD;
     m->generation++;
-}
-
-/* Peers know a link by the origin that greeted them, so all links begin again. */
-static void renumber(struct membership *m, uint64_t origin)
-{
-    CHECK(origin_node(origin) && origin != m->status.origin);
-    for (struct link *link = m->links; link < m->links + m->link_end; link++)
-        if (link->phase != LINK_FREE) links_close(m, link, CAUSE_RENUMBERED);
-    m->status.origin = origin;
-    m->claim_after_ms = 0;
-    m->start_ends_ms = m->now_ms + m->options.start_wait_ms;
 }
 
 /* ---- compaction and health ---- */
@@ -437,7 +409,6 @@ static void handle(struct membership *m, const struct membership_event *event)
         m->has_left = true;
         forget(m, own_node(m));
         break;
-    case ON_RENUMBERED: renumber(m, event->origin); break;
     case ON_ACCEPTED: links_accept(m); break;
     case ON_TUNNEL: links_tunnel(m, event->node); break;
     case ON_SIDE_BYTES: /* It waits for all again at half the size, so that the masks do not flap. */

@@ -86,7 +86,6 @@ enum membership_cause {
     CAUSE_SELF,
     CAUSE_OTHER_NODE,
     CAUSE_DUPLICATE_LINK,
-    CAUSE_RENUMBERED,
     CAUSE_SEED_UNREACHABLE,
     CAUSE_MEET_FAILED,
     CAUSE_TOO_MANY_MEETS,
@@ -106,7 +105,7 @@ enum membership_cause {
 struct membership_options {
     uint64_t origin;     /* from origin_id(); the node ID is not 0 */
     uint64_t cluster_id; /* used if it serves before it learns one. Not 0; let it grow with the wall clock */
-    bool has_automatic_id, is_witness;
+    bool is_witness;
     unsigned databases;
     int64_t start_wait_ms;
     const struct member_address *seeds; /* copied */
@@ -132,22 +131,21 @@ struct membership_hello {
 /* Each names the fields that it uses. An event for a link that has been closed is ignored. */
 enum membership_event_kind {
     ON_TICK,
-    ON_ANNOUNCE,   /* address: this node's; at the start, and when it changes. The host may be empty */
-    ON_LOADED,     /* table: as saved, or empty; waits_for_data; restorers. Again after a later restore */
-    ON_VACATED,    /* it has served alone, and is to join another cluster (identity/identity.h) */
-    ON_MEET,       /* address */
-    ON_FORGET,     /* node */
-    ON_FACTOR,     /* factor: an operator sets the cluster's replication factor */
-    ON_DRAIN,      /* drains */
-    ON_REUSE,      /* origin: this process reuses it */
-    ON_LEAVE,      /* this node stops for good: it forgets itself */
-    ON_RENUMBERED, /* origin: the answer to DO_RENUMBER */
-    ON_ACCEPTED,   /* a connection has come in; without a DO_ADMIT in return, close it */
-    ON_TUNNEL,     /* node: open a tunnel to it; 0: a peer opens one. DO_TUNNEL follows, or nothing */
-    ON_HELLO,      /* link, hello; address, if known: the host that the peer sees this node at */
-    ON_CLOSED,     /* link, cause */
-    ON_HEARD,      /* link: bytes have arrived, or the caller has paused reading */
-    ON_GOSSIP,     /* link, table, state */
+    ON_ANNOUNCE, /* address: this node's; at the start, and when it changes. The host may be empty */
+    ON_LOADED,   /* table: as saved, or empty; waits_for_data; restorers. Again after a later restore */
+    ON_VACATED,  /* it has served alone, and is to join another cluster (identity/identity.h) */
+    ON_MEET,     /* address */
+    ON_FORGET,   /* node */
+    ON_FACTOR,   /* factor: an operator sets the cluster's replication factor */
+    ON_DRAIN,    /* drains */
+    ON_REUSE,    /* origin: this process reuses it */
+    ON_LEAVE,    /* this node stops for good: it forgets itself */
+    ON_ACCEPTED, /* a connection has come in; without a DO_ADMIT in return, close it */
+    ON_TUNNEL,   /* node: open a tunnel to it; 0: a peer opens one. DO_TUNNEL follows, or nothing */
+    ON_HELLO,    /* link, hello; address, if known: the host that the peer sees this node at */
+    ON_CLOSED,   /* link, cause */
+    ON_HEARD,    /* link: bytes have arrived, or the caller has paused reading */
+    ON_GOSSIP,   /* link, table, state */
     /* link, origin, position, lag_ms: the peer has changes of the origin that this node lacks. Repeat it
      * about once a second while that holds. `position` is any number that changes whenever this node applies
      * changes of the origin; `lag_ms` is how long this node has lacked the oldest. */
@@ -204,7 +202,6 @@ enum membership_effect_kind {
     DO_SERVE,
     DO_SET_MEMBERS, /* pass `members` and `silent` of the status to crdt_set_members() */
     DO_SAVE,        /* the encoded table */
-    DO_RENUMBER,    /* node: go on as a new origin with this ID */
     DO_REPORT,      /* cause; node and address where known. Repeated while the trouble lasts */
 };
 

@@ -293,15 +293,3 @@ bool member_table_has_sites(const struct member_table *table)
     }
     return has_sites;
 }
-
-unsigned member_table_free_id(const struct member_table *table, uint64_t random)
-{
-    const unsigned ids = ORIGIN_NODES - 1;
-    unsigned forgotten = 0;
-    for (unsigned i = 0; i < ids; i++) {
-        unsigned node = 1 + (random % ids + i) % ids;
-        if (!table->entries[node].version) return node;
-        if (table->entries[node].flags & MEMBER_IS_FORGOTTEN) forgotten = node;
-    }
-    return forgotten;
-}

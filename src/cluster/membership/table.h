@@ -48,7 +48,7 @@ struct member_endpoint {
 
 enum member_flag {
     MEMBER_IS_SERVING = 1,
-    MEMBER_HAS_AUTOMATIC_ID = 2,
+    MEMBER_HAS_AUTOMATIC_ID = 2, /* valid in the encoding, but never set */
     MEMBER_IS_FORGOTTEN = 4,
     MEMBER_IS_DRAINING = 16,
     MEMBER_IS_WITNESS = 128,
@@ -109,7 +109,5 @@ uint64_t member_table_nodes(const struct member_table *table);
 /* Sites count once no member lacks one, apart from witnesses and from nodes that have never served. So they
  * can be named node by node, and a new node without one moves nothing. */
 bool member_table_has_sites(const struct member_table *table);
-/* An ID that was never used, or else a forgotten one. 0: all are taken. */
-unsigned member_table_free_id(const struct member_table *table, uint64_t random);
 
 #endif

@@ -45,7 +45,7 @@ struct net_machine {
     struct membership *m; /* NULL: it is down */
     /* Its configuration, and how it misbehaves. */
     unsigned id, databases, secret, seeds; /* seeds: a bit for each machine */
-    bool has_automatic_id, waits_for_data, is_loading, hides_host, fails_repairs, hangs_repairs, withholds;
+    bool waits_for_data, is_loading, hides_host, fails_repairs, hangs_repairs, withholds;
     int64_t clock_offset_ms;
     /* Its disk. */
     struct net_table saved;
@@ -53,7 +53,7 @@ struct net_machine {
     /* Its process. */
     uint32_t ring_from[NET_ORIGINS];  /* it can resume a peer that has this many */
     int64_t lacks_since[NET_ORIGINS]; /* 0: it lacks nothing that a peer has shown */
-    unsigned origin, renumber_to, repair_rounds;
+    unsigned origin, repair_rounds;
     struct net_end *repair;
     bool serves;
     uint64_t members, silent, side_bytes, heard;
@@ -190,10 +190,6 @@ static inline void net_step_for(struct net *net, unsigned machine, struct member
             self->silent = status->silent;
             break;
         case DO_SAVE: net_encode(net, machine, &self->saved); break;
-        case DO_RENUMBER:
-            assert_true(self->has_automatic_id);
-            self->renumber_to = effect->node;
-            break;
         case DO_REPORT:
             assert_true(strlen(membership_cause_text(effect->cause)) > 0);
             self->reports[effect->cause]++;
@@ -228,7 +224,6 @@ static inline void net_start(struct net *net, unsigned machine)
     struct member_address seeds[NET_MACHINES], own = net_address(machine);
     struct membership_options options = {.origin = net_new_origin(net, self),
                                          .cluster_id = (uint64_t)net->now_ms * NET_MACHINES + machine,
-                                         .has_automatic_id = self->has_automatic_id,
                                          .databases = self->databases,
                                          .start_wait_ms = NET_WAIT_MS,
                                          .seeds = seeds};
@@ -239,7 +234,7 @@ static inline void net_start(struct net *net, unsigned machine)
     CHECK(self->m);
     self->serves = false;
     self->members = UINT64_MAX;
-    self->silent = self->side_bytes = self->heard = self->renumber_to = 0;
+    self->silent = self->side_bytes = self->heard = 0;
     memcpy(self->ring_from, self->seen, sizeof self->seen);
     memset(self->lacks_since, 0, sizeof self->lacks_since);
     if (self->hides_host) own.host[0] = 0;
@@ -365,10 +360,6 @@ static inline void net_run(struct net *net, int64_t ms)
             if (!self->m) continue;
             NET_STEP(net, i, .kind = ON_SIDE_BYTES, .bytes = self->side_bytes, .limit_bytes = NET_BACKLOG,
                      .heard = self->heard);
-            if (!self->renumber_to) continue;
-            self->id = self->renumber_to;
-            self->renumber_to = 0;
-            NET_STEP(net, i, .kind = ON_RENUMBERED, .origin = net_new_origin(net, self));
         }
         for (unsigned i = 0; i < net->end_count; i++) net_deliver(net, &net->ends[i]);
     }

@@ -89,7 +89,6 @@ static void check_agreement(struct net *net, unsigned count)
         assert_true(self->serves);
         assert_int_equal(net_status(net, a)->health, MEMBERSHIP_HEALTHY);
         assert_int_equal(self->reports[CAUSE_DUPLICATE_ID] > 0, shares_id(net, count, a));
-        assert_false(self->has_automatic_id && shares_id(net, count, a));
         assert_true(self->members != UINT64_MAX);
         assert_true(net_have_same_data(net, 1, a));
         assert_true(has_clones || net_have_same_table(net, 1, a));
@@ -109,13 +108,10 @@ static void run_seed(uint64_t seed)
     unsigned count = 2 + seed % 8;
     struct net *net = net_create(seed, count);
     bool clones = draw(net, 2);
-    unsigned automatic = draw(net, 3); /* none, all, or some */
     for (unsigned i = 1; i <= count; i++) {
         struct net_machine *self = &net->machines[i];
         self->seeds = (self->seeds & draw(net, 1U << NET_MACHINES)) | 1U << 1;
         self->hides_host = draw(net, 2);
-        self->has_automatic_id = automatic == 1 || (automatic == 2 && draw(net, 2));
-        if (self->has_automatic_id && clones) self->id = 1 + draw(net, count);
         if (draw(net, 2)) net_start(net, i);
     }
     for (unsigned i = 0; i < FAULTS; i++) {

@@ -124,12 +124,6 @@ static const struct scenario scenarios[] = {
      "23 id 1; 2 cut 3; 123 start; run 20000; reset; run 5000; 123 reports:duplicate-id? >0;"},
     {"a restart with an empty disk is no clone", 3,
      THREE_SERVE "3 kill; 3 wipe; 3 start; run 5000; 123 reports:duplicate-id? 0; 3 tables? 12;"},
-    {"an automatic ID yields to a configured one", 2,
-     "2 id 1; 2 set automatic; 12 start; run 8000; 1 id? 1; 2 id? >1; 1 tables? 2; 12 state? serving;"
-     "reset; run 5000; 12 reports:duplicate-id? 0;"},
-    {"of two islands with the same automatic ID one changes it", 0,
-     "2 id 1; 12 set automatic; 12 start; 12 write 1; 1 meet 2; run 8000; 12 changes? 2; 1 tables? 2;"
-     "12 member-count? 2; reset; run 5000; 12 reports:duplicate-id? 0;"},
 
     /* ---- links ---- */
     {"of simultaneous links one stays, also when seeds are checked again", 3,
@@ -209,7 +203,6 @@ static unsigned mask_of(const char *digits)
 
 static bool *find_flag(struct net_machine *self, const char *name)
 {
-    if (is(name, "automatic")) return &self->has_automatic_id;
     if (is(name, "waits")) return &self->waits_for_data;
     if (is(name, "loading")) return &self->is_loading;
     if (is(name, "hides-host")) return &self->hides_host;

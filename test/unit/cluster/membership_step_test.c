@@ -86,7 +86,10 @@ static void links_are_bounded_and_may_all_end_in_one_step(void **state)
     for (unsigned i = 0; i < 256; i++) greet(origin_id((i + 9) * ORIGIN_NODES, 2 + i % 62), 1);
     STEP(.kind = ON_ACCEPTED);
     assert_int_equal(count(DO_ADMIT), 0);
-    STEP(.kind = ON_RENUMBERED, .origin = SELF + 1);
+    for (int s = 0; s < 10 && !count(DO_CLOSE); s++) { /* all fall silent */
+        now_ms += 1000;
+        STEP(.kind = ON_TICK);
+    }
     assert_int_equal(count(DO_CLOSE), 256);
 }
 
@@ -215,47 +218,6 @@ static void a_new_entry_ends_the_back_off(void **state)
     gossip_entry(link,
                  (struct member_entry){2, 0x403, 0x303, 0, {3, 0, "new"}, 0, "", {0}, 0, 0, false, 0, "", 0});
     assert_string_equal(only(DO_DIAL)->address->host, "new");
-}
-
-static void of_two_automatic_ids_only_the_lower_origin_yields(void **state)
-{
-    membership_destroy(m);
-    m = membership_create(&(struct membership_options){
-        .origin = SELF, .cluster_id = 1, .has_automatic_id = true, .databases = 16});
-    STEP(.kind = ON_LOADED);
-    uint64_t link = greet(0x202, 1);
-    gossip_entry(link, (struct member_entry){MEMBER_VERSION_NOTES + 10,
-                                             SELF - ORIGIN_NODES,
-                                             SELF,
-                                             MEMBER_HAS_AUTOMATIC_ID,
-                                             {0},
-                                             0,
-                                             "",
-                                             {0},
-                                             0,
-                                             0,
-                                             false,
-                                             0,
-                                             "",
-                                             0});
-    assert_int_equal(only(DO_REPORT)->cause, CAUSE_DUPLICATE_ID);
-    assert_int_equal(count(DO_RENUMBER), 0);
-    now_ms += 1000;
-    gossip_entry(link, (struct member_entry){MEMBER_VERSION_NOTES + 20,
-                                             SELF + ORIGIN_NODES,
-                                             SELF,
-                                             MEMBER_HAS_AUTOMATIC_ID,
-                                             {0},
-                                             0,
-                                             "",
-                                             {0},
-                                             0,
-                                             0,
-                                             false,
-                                             0,
-                                             "",
-                                             0});
-    assert_in_range(only(DO_RENUMBER)->node, 2, 63);
 }
 
 /* The cluster's factor was set to 3. `earlier` was configured at this node's last start; -1: it is new. */
@@ -536,7 +498,6 @@ int main(void)
         TEST(only_a_repair_that_nothing_calls_for_is_anti_entropy),
         TEST(an_edited_factor_is_reported_and_not_applied),
         TEST(a_rewritten_factor_is_no_edit),
-        TEST(of_two_automatic_ids_only_the_lower_origin_yields),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

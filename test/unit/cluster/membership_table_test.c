@@ -247,16 +247,12 @@ static void the_largest_table_fits(void **state)
     assert_true(are_equal(&copy, &table));
 }
 
-static void unused_ids_are_chosen_before_forgotten_ones(void **state)
+static void members_are_the_nodes_that_are_not_forgotten(void **state)
 {
     struct member_table table = {0};
     for (unsigned node = 1; node < ORIGIN_NODES; node++) table.entries[node].version = 1;
-    assert_int_equal(member_table_free_id(&table, 5), 0);
     table.entries[7].flags = MEMBER_IS_FORGOTTEN;
-    assert_int_equal(member_table_free_id(&table, 5), 7);
     table.entries[63].version = 0;
-    for (uint64_t random = 0; random < 200; random++)
-        assert_int_equal(member_table_free_id(&table, random), 63);
     assert_true(member_table_nodes(&table) == (UINT64_MAX >> 1 & ~UINT64_C(0x81)));
 }
 
@@ -271,7 +267,7 @@ int main(void)
         cmocka_unit_test(invalid_tables_change_nothing),
         cmocka_unit_test(sites_count_once_all_that_have_served_have_one),
         cmocka_unit_test(the_largest_table_fits),
-        cmocka_unit_test(unused_ids_are_chosen_before_forgotten_ones),
+        cmocka_unit_test(members_are_the_nodes_that_are_not_forgotten),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
