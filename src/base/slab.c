@@ -1007,18 +1007,6 @@ slab_handle slab_alloc(struct slab *slab, size_t size)
     return alloc_slow(slab, size);
 }
 
-#define PREFETCHED_CLASS class_of(128)
-
-RACES void slab_prefetch(const struct slab *slab)
-{
-    const struct slab_state *state = *(struct slab_state *const volatile *)&slab->state;
-    if (!state) return;
-    prefetch_to_write(&state->pages);
-    prefetch_to_write(&state->fail_after);
-    __builtin_prefetch(&state->partial[0]);
-    __builtin_prefetch(&state->partial[PREFETCHED_CLASS]);
-}
-
 static void prefetch_slot(const struct slab *slab, unsigned class)
 {
     uint32_t span = slab->state->partial[class];

@@ -53,8 +53,6 @@ void slab_reset(struct slab *slab); /* frees everything at once; ~1 ns a page */
 
 slab_handle slab_alloc(struct slab *slab, size_t size);
 slab_handle slab_alloc_aligned64(struct slab *slab, size_t size); /* size a multiple of 64 */
-/* Allocations of up to 128 bytes follow soon, of a few sizes. Anybody may prefetch where they will look. */
-void slab_prefetch(const struct slab *slab);
 void slab_free(struct slab *slab, slab_handle handle, size_t size);
 void slab_free_aligned64(struct slab *slab, slab_handle handle, size_t size);
 /* The size an allocation of `size` really takes: two sizes with the same answer can be exchanged in place. */

@@ -42,7 +42,7 @@ static void free_results(struct bucket_request *request)
 
 /* ---- names ---- */
 
-bool bucket_name_is_good(const char *name)
+static bool bucket_name_is_good(const char *name)
 {
     size_t len = strspn(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-/");
     if (len == 0 || len >= BUCKET_NAME_MAX || name[len] != 0 || name[len - 1] == '/') return false;

@@ -58,7 +58,6 @@ void bucket_end(struct bucket *bucket, int slot, enum bucket_outcome outcome);
 void bucket_fail(struct bucket *bucket, int slot, enum bucket_failure failure, int64_t pause_us,
                  const char *format, ...) __attribute__((format(printf, 5, 6)));
 
-bool bucket_name_is_good(const char *name);
 /* Adds the name to what a listing has found, if it belongs there. False: no memory. */
 bool bucket_list_add(struct bucket_request *request, const char *name, uint64_t bytes);
 

@@ -250,10 +250,11 @@ void reply_error_bytes(struct reply *r, const char *text, size_t len)
     r->at = p + 2;
 }
 
-void reply_errorv(struct reply *r, const char *format, va_list args)
+void reply_errorf(struct reply *r, const char *format, ...)
 {
     char small[512];
-    va_list again;
+    va_list args, again;
+    va_start(args, format);
     va_copy(again, args);
     int n = vsnprintf(small, sizeof small, format, args);
     CHECK(n >= 0);
@@ -270,13 +271,6 @@ void reply_errorv(struct reply *r, const char *format, va_list args)
         }
     }
     va_end(again);
-}
-
-void reply_errorf(struct reply *r, const char *format, ...)
-{
-    va_list args;
-    va_start(args, format);
-    reply_errorv(r, format, args);
     va_end(args);
 }
 

@@ -270,7 +270,6 @@ static inline void reply_error(struct reply *r, const char *text)
     reply_error_bytes(r, text, strlen(text));
 }
 void reply_errorf(struct reply *r, const char *format, ...) __attribute__((format(printf, 2, 3)));
-void reply_errorv(struct reply *r, const char *format, va_list args) __attribute__((format(printf, 2, 0)));
 /* The code of the last error ("ERR", "WRONGTYPE"); "ERR" if its first 32 bytes hold no space, as Redis counts
  * it. */
 struct slice reply_error_code(const struct reply *r);

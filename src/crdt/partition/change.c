@@ -38,7 +38,7 @@ static bool has_last(const struct change *change)
     return change->scope == CHANGE_RANGE || change->scope == CHANGE_NESTED;
 }
 
-void change_write(const struct change *change, struct buffer *out)
+static void change_write(const struct change *change, struct buffer *out)
 {
     write_byte(out, change->scope | change->type << SCOPE_BITS);
     write_byte(out, change->db);

@@ -54,7 +54,7 @@ static void note_dot(struct open_key *k, uint64_t dot)
     doubt_grows(crdt, false);
 }
 
-void evicted_note_expiry(struct open_key *k, struct expiry expiry)
+static void evicted_note_expiry(struct open_key *k, struct expiry expiry)
 {
     note_dot(k, expiry.dot);
     if (expiry.rank > k->crdt->forgotten) k->crdt->forgotten = expiry.rank;

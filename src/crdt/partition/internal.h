@@ -649,7 +649,6 @@ struct change {
     struct slice more;       /* further named cells */
     bool takes_sums;         /* a CHANGE_KEY that does not list the TAKENs of elements (removed.h) */
 };
-void change_write(const struct change *change, struct buffer *out);
 void change_read(struct reader *reader, struct change *change, struct cell *cell);
 bool change_find_key(struct slice change, struct slice *key); /* of a valid one; false: it is a flush */
 /* `mine`: the cell that it names, if the caller has it. */
@@ -746,7 +745,6 @@ static inline struct expiry key_later_expiry(const struct open_key *k, struct ex
 }
 bool evicted_is_allowed(const struct open_key *k); /* by this node's policy, also in a replay */
 void evicted_note_cell(struct open_key *k, const struct cell *cell);
-void evicted_note_expiry(struct open_key *k, struct expiry expiry);
 void evicted_note_miss(struct open_key *k, struct expiry expiry);        /* of a change that is dropped */
 void evicted_note_vector(struct open_key *k, const struct vector *seen); /* anything that it covers */
 void evicted_drop_key(struct open_key *k);                /* evicts it: it falls back to "nothing seen" */

@@ -47,7 +47,7 @@ static int64_t run_rename(const struct file_request *r)
     return posix_name_sync(r->path_to);
 }
 
-void file_request_run(struct file_request *r)
+static void file_request_run(struct file_request *r)
 {
     int64_t n = 0;
     switch (r->kind) {

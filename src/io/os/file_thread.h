@@ -47,7 +47,6 @@ struct file_thread;
 struct file_request *file_request_create(enum file_kind kind, const char *path, const char *path_to,
                                          void *user);
 void file_request_free(struct file_request *request);
-void file_request_run(struct file_request *request); /* performs it in the caller's thread */
 
 /* NULL with *error = -errno. `owner` is woken after each operation. */
 struct file_thread *file_thread_start(struct io *owner, int *error);

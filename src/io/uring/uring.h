@@ -154,8 +154,7 @@ int uring_probe(bool *multishot);
 
 /* uring_conn.c */
 void uring_conn_arm(struct uring_io *u, struct uring_conn *c); /* begins receiving, if it may and is not */
-void uring_conn_complete(struct uring_io *u, struct uring_conn *c);
-void uring_connect_known(struct uring_io *u); /* those whose host name has been looked up */
+void uring_connect_known(struct uring_io *u);                  /* those whose host name has been looked up */
 /* Each returns the new count of `out`. */
 int uring_on_recv(struct uring_io *u, struct uring_conn *c, const struct io_uring_cqe *cqe,
                   struct io_completion *out, int n);

@@ -19,7 +19,7 @@ static bool nothing_in_flight(const struct uring_conn *c)
     return !c->recv_armed && !c->send_flying && !c->state.connecting;
 }
 
-void uring_conn_complete(struct uring_io *u, struct uring_conn *c)
+static void uring_conn_complete(struct uring_io *u, struct uring_conn *c)
 {
     conn_complete(&c->state, &u->done, &u->done_lazy);
 }

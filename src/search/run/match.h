@@ -81,7 +81,6 @@ struct term_ids {
 };
 struct term_ids terms_find(struct matcher *matcher, const struct query_node *node); /* appends them */
 bool terms_have(const struct matcher *matcher, struct term_ids ids, uint32_t id);
-const struct term *terms_at(const struct matcher *matcher, struct term_ids ids, size_t index);
 /* Adds their documents to `out`, which it clears first unless *has_any. */
 void terms_add_docs(const struct matcher *matcher, struct term_ids ids, struct docs *out, bool *has_any);
 /* Removes the documents in which the words are not near enough. False: none is left. */

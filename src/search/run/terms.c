@@ -81,7 +81,7 @@ bool terms_have(const struct matcher *matcher, struct term_ids ids, uint32_t id)
     return bsearch(&id, ids_of(matcher, ids), ids.count, sizeof id, compare_ids) != NULL;
 }
 
-const struct term *terms_at(const struct matcher *matcher, struct term_ids ids, size_t index)
+static const struct term *terms_at(const struct matcher *matcher, struct term_ids ids, size_t index)
 {
     return dictionary_term(&matcher->segment->dictionary, ids_of(matcher, ids)[index]);
 }
