@@ -292,6 +292,40 @@ bool entry_file_again(struct entry *entry)
     return true;
 }
 
+bool entry_replace(struct entry *entry, enum item_type type, enum item_representation representation,
+                   uint32_t len, int64_t file_ms)
+{
+    struct partition *partition = entry->partition;
+    struct slab *slab = &partition->slab;
+    struct item *old = entry->item;
+    struct slice name = item_key(old);
+    bool filed = file_ms != ITEM_NO_DEADLINE;
+    if (filed && !wheel_prepare(&partition->wheel, slab, partition->env->now_ms)) return false;
+    uint32_t header = item_header(type, representation, name.len, len) | (filed ? ITEM_HAS_EXPIRY : 0);
+    header |= old->header & ITEM_HAS_META;
+    size_t size = sizeof(struct item) + item_key_offset(header) + name.len + len + item_trailer_size(old);
+    slab_handle handle = slab_alloc(slab, size);
+    if (!handle) return false;
+    struct item *item = slab_ptr(slab, handle);
+    item_init(item, header, name.len, len);
+    usage_copy(item, old);
+    if (UNLIKELY(item_has_meta(old))) item_meta_put(item, item_meta(old));
+    memcpy(item->rest + item_key_offset(header), name.ptr, name.len);
+    if (filed) item_expiry_put(item, (struct item_expiry){.deadline_ms = file_ms});
+    struct keyspace *keyspace = partition_keyspace(partition, entry->key.db);
+    keyspace_count_deadline(keyspace, item_deadline(old), file_ms);
+    if (MUTANT(expires_miscounted)) keyspace->expires -= item_deadline(old) == ITEM_NO_DEADLINE;
+    if (!MUTANT(large_string_leaks))
+        entry_free_value(entry); /* may move the old item: it is not `old` from here on */
+    if (item_has_expiry(entry->item)) entry_unfile(entry);
+    slab_free(slab, *entry->slot, item_size(entry->item));
+    *entry->slot = handle;
+    entry->item = item;
+    entry_refresh(entry);
+    if (filed) partition_file(partition, handle, file_ms);
+    return true;
+}
+
 /* ---- reading ---- */
 
 static int64_t load_int(const uint8_t *bytes, uint32_t len)

@@ -143,6 +143,9 @@ bool entry_reshape(struct entry *entry, uint32_t header, uint32_t value_len);
  */
 bool entry_insert(struct entry *entry, enum item_type type, enum item_representation representation,
                   uint32_t value_len, int64_t deadline_ms);
+/* The same for a key that exists. The old value is freed only once the new item is allocated. */
+bool entry_replace(struct entry *entry, enum item_type type, enum item_representation representation,
+                   uint32_t len, int64_t file_ms);
 /* Frees what the value owns beside the item (large bytes, a collection's nodes). */
 void entry_free_value(struct entry *entry);
 /* The same without the counts of its keyspace. */

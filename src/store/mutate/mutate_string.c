@@ -7,7 +7,6 @@
 #include "base/copy.h"
 #include "base/mutant.h"
 #include "base/number.h"
-#include "store/usage.h"
 
 /* What a new value will look like; `int_bytes` backs an integer. */
 struct shape {
@@ -76,43 +75,6 @@ static bool set_in_place(struct entry *entry, const struct shape *shape)
     return true;
 }
 
-/* Swaps the present item for one of the new shape; the old value goes only when the new item is there. */
-static bool replace_item(struct entry *entry, const struct shape *shape, int64_t deadline_ms)
-{
-    struct partition *partition = entry->partition;
-    struct slab *slab = &partition->slab;
-    struct item *old = entry->item;
-    bool has = deadline_ms != ITEM_NO_DEADLINE;
-    if (has && !wheel_prepare(&partition->wheel, slab, partition->env->now_ms)) return false;
-    struct slice name = item_key(old);
-    uint32_t header =
-        item_header(ITEM_STRING, shape->representation, name.len, shape->len) | (has ? ITEM_HAS_EXPIRY : 0);
-    header |= old->header & ITEM_HAS_META;
-    size_t size =
-        sizeof(struct item) + item_key_offset(header) + name.len + shape->len + item_trailer_size(old);
-    slab_handle handle = slab_alloc(slab, size);
-    if (!handle) return false;
-    struct item *item = slab_ptr(slab, handle);
-    item_init(item, header, name.len, shape->len);
-    usage_copy(item, old);
-    if (UNLIKELY(item_has_meta(old))) item_meta_put(item, item_meta(old));
-    memcpy(item->rest + item_key_offset(header), name.ptr, name.len);
-    if (has) item_expiry_put(item, (struct item_expiry){.deadline_ms = deadline_ms});
-    struct keyspace *keyspace = partition_keyspace(partition, entry->key.db);
-    keyspace_count_deadline(keyspace, item_deadline(old), deadline_ms);
-    if (MUTANT(expires_miscounted)) keyspace->expires -= item_deadline(old) == ITEM_NO_DEADLINE;
-    if (!MUTANT(large_string_leaks))
-        entry_free_value(entry); /* may move the old item: it is not `old` from here on */
-    if (item_has_expiry(entry->item)) entry_unfile(entry);
-    slab_free(slab, *entry->slot, item_size(entry->item));
-    *entry->slot = handle;
-    entry->item = item;
-    entry_refresh(entry);
-    memcpy(entry->value.bytes, shape->bytes, shape->len);
-    if (has) partition_file(partition, handle, deadline_ms);
-    return true;
-}
-
 static bool store_shape(struct entry *entry, const struct shape *shape, int64_t deadline_ms)
 {
     if (entry->item) {
@@ -123,9 +85,10 @@ static bool store_shape(struct entry *entry, const struct shape *shape, int64_t 
             if (deadline_ms != old_deadline) CHECK(entry_set_deadline(entry, deadline_ms));
             return true;
         }
-        return replace_item(entry, shape, deadline_ms);
+        if (!entry_replace(entry, ITEM_STRING, shape->representation, shape->len, deadline_ms)) return false;
+    } else if (!entry_insert(entry, ITEM_STRING, shape->representation, shape->len, deadline_ms)) {
+        return false;
     }
-    if (!entry_insert(entry, ITEM_STRING, shape->representation, shape->len, deadline_ms)) return false;
     memcpy(entry->value.bytes, shape->bytes, shape->len);
     return true;
 }
