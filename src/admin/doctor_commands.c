@@ -82,18 +82,6 @@ void cmd_doctor(struct command_context *ctx)
     if (!scatter_reply(ctx)) examination_ask(ctx, true, SLICE(""), reply_for_people);
 }
 
-static void put_text(struct reply *reply, const char *field, const char *text)
-{
-    reply_bulk_text(reply, field);
-    reply_bulk_text(reply, text);
-}
-
-static void put_number(struct reply *reply, const char *field, int64_t number)
-{
-    reply_bulk_text(reply, field);
-    reply_integer(reply, number);
-}
-
 static void reply_findings(const struct examination *e, struct reply *reply)
 {
     static const char *const abouts[] = {[ABOUT_NODE] = "",
@@ -104,16 +92,16 @@ static void reply_findings(const struct examination *e, struct reply *reply)
     reply_array(reply, e->count);
     for (const struct doctor_finding *f = e->findings; f < e->findings + e->count; f++) {
         reply_map(reply, 9);
-        put_text(reply, "cause", doctor_cause_name(f->cause));
-        put_text(reply, "severity", doctor_severity_name(f->severity));
-        put_text(reply, "about", abouts[f->about]);
+        reply_field_text(reply, "cause", doctor_cause_name(f->cause));
+        reply_field_text(reply, "severity", doctor_severity_name(f->severity));
+        reply_field_text(reply, "about", abouts[f->about]);
         reply_bulk_text(reply, "subject");
         reply_bulk(reply, f->subject.bytes, f->subject.len);
-        put_number(reply, "number", (int64_t)f->subject.number);
-        put_number(reply, "since", (e->zero_us + f->since_us) / 1000);
-        put_number(reply, "until", f->until_us ? (e->zero_us + f->until_us) / 1000 : 0);
-        put_text(reply, "summary", f->summary);
-        put_text(reply, "advice", f->advice);
+        reply_field_integer(reply, "number", (int64_t)f->subject.number);
+        reply_field_integer(reply, "since", (e->zero_us + f->since_us) / 1000);
+        reply_field_integer(reply, "until", f->until_us ? (e->zero_us + f->until_us) / 1000 : 0);
+        reply_field_text(reply, "summary", f->summary);
+        reply_field_text(reply, "advice", f->advice);
     }
 }
 

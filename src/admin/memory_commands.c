@@ -28,12 +28,6 @@ void cmd_memory_usage(struct command_context *ctx)
 
 /* ---- MEMORY STATS ---- */
 
-static void number(struct reply *r, const char *name, uint64_t value)
-{
-    reply_bulk_text(r, name);
-    reply_integer(r, (int64_t)value);
-}
-
 static void real(struct reply *r, const char *name, double value)
 {
     reply_bulk_text(r, name);
@@ -45,48 +39,49 @@ static void reply_stats(struct reply *r, const struct memory_figures *m, const s
     uint64_t databases = 0;
     for (int db = 0; db < report->database_count; db++) databases += report->databases[db].keys > 0;
     reply_map(r, 33 + databases);
-    number(r, "peak.allocated", m->peak);
-    number(r, "total.allocated", m->used);
-    number(r, "startup.allocated", m->startup);
-    number(r, "replication.backlog", m->backlog + m->cluster - m->cluster_links);
-    number(r, "replica.fullsync.buffer", 0);
-    number(r, "clients.slaves", 0);
-    number(r, "clients.normal", m->clients);
-    number(r, "cluster.links", m->cluster_links);
-    number(r, "aof.buffer", 0);
-    number(r, "lua.caches", m->scripts);
-    number(r, "functions.caches", m->functions);
-    number(r, "script.VMs", report->total.script_bytes + m->function_engine);
+    reply_field_integer(r, "peak.allocated", m->peak);
+    reply_field_integer(r, "total.allocated", m->used);
+    reply_field_integer(r, "startup.allocated", m->startup);
+    reply_field_integer(r, "replication.backlog", m->backlog + m->cluster - m->cluster_links);
+    reply_field_integer(r, "replica.fullsync.buffer", 0);
+    reply_field_integer(r, "clients.slaves", 0);
+    reply_field_integer(r, "clients.normal", m->clients);
+    reply_field_integer(r, "cluster.links", m->cluster_links);
+    reply_field_integer(r, "aof.buffer", 0);
+    reply_field_integer(r, "lua.caches", m->scripts);
+    reply_field_integer(r, "functions.caches", m->functions);
+    reply_field_integer(r, "script.VMs", report->total.script_bytes + m->function_engine);
     for (int db = 0; db < report->database_count; db++) {
         if (!report->databases[db].keys) continue;
         char name[16];
         snprintf(name, sizeof name, "db.%d", db);
         reply_bulk_text(r, name);
         reply_map(r, 2);
-        number(r, "overhead.hashtable.main", report->databases[db].table_bytes);
-        number(r, "overhead.hashtable.expires", 0); /* deadlines stand in the items */
+        reply_field_integer(r, "overhead.hashtable.main", report->databases[db].table_bytes);
+        reply_field_integer(r, "overhead.hashtable.expires", 0); /* deadlines stand in the items */
     }
-    number(r, "overhead.db.hashtable.lut", m->tables);
-    number(r, "overhead.db.hashtable.rehashing", 0);
-    number(r, "overhead.total", m->overhead);
-    number(r, "db.dict.rehashing.count", 0);
-    number(r, "keys.count", report->total.keys);
-    number(r, "keys.bytes-per-key", report->total.keys ? (m->used - m->startup) / report->total.keys : 0);
-    number(r, "dataset.bytes", m->dataset);
+    reply_field_integer(r, "overhead.db.hashtable.lut", m->tables);
+    reply_field_integer(r, "overhead.db.hashtable.rehashing", 0);
+    reply_field_integer(r, "overhead.total", m->overhead);
+    reply_field_integer(r, "db.dict.rehashing.count", 0);
+    reply_field_integer(r, "keys.count", report->total.keys);
+    reply_field_integer(r, "keys.bytes-per-key",
+                        report->total.keys ? (m->used - m->startup) / report->total.keys : 0);
+    reply_field_integer(r, "dataset.bytes", m->dataset);
     real(r, "dataset.percentage", m->dataset_percent);
     real(r, "peak.percentage", m->peak_percent);
-    number(r, "allocator.allocated", m->used);
-    number(r, "allocator.active", m->active);
-    number(r, "allocator.resident", m->active);
-    number(r, "allocator.muzzy", 0);
+    reply_field_integer(r, "allocator.allocated", m->used);
+    reply_field_integer(r, "allocator.active", m->active);
+    reply_field_integer(r, "allocator.resident", m->active);
+    reply_field_integer(r, "allocator.muzzy", 0);
     real(r, "allocator-fragmentation.ratio", memory_ratio(m->active, m->used));
-    number(r, "allocator-fragmentation.bytes", m->active - m->used);
+    reply_field_integer(r, "allocator-fragmentation.bytes", m->active - m->used);
     real(r, "allocator-rss.ratio", 1);
-    number(r, "allocator-rss.bytes", 0);
+    reply_field_integer(r, "allocator-rss.bytes", 0);
     real(r, "rss-overhead.ratio", memory_ratio(m->resident, m->active));
-    number(r, "rss-overhead.bytes", m->resident - m->active);
+    reply_field_integer(r, "rss-overhead.bytes", m->resident - m->active);
     real(r, "fragmentation", memory_ratio(m->resident, m->used));
-    number(r, "fragmentation.bytes", m->resident - m->used);
+    reply_field_integer(r, "fragmentation.bytes", m->resident - m->used);
 }
 
 static struct memory_figures figures_of(const struct command_context *ctx, const struct report *report)

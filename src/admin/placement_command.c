@@ -26,11 +26,6 @@ static char letter_of(const struct placement_partition *place, unsigned node)
     return is_assigned ? 'A' : '.';
 }
 
-static void reply_pair(struct reply *reply, const char *name, const char *value)
-{
-    row_text(reply, name, (struct slice){value, strlen(value)});
-}
-
 static void reply_console(struct reply *reply, const struct cluster_member *member, const char *host)
 {
     const unsigned port = atomic_load(&member->console_port);
@@ -39,7 +34,7 @@ static void reply_console(struct reply *reply, const struct cluster_member *memb
     if (port && host[0])
         snprintf(url, sizeof url, "%s://%s%s%s:%u/", atomic_load(&member->console_has_tls) ? "https" : "http",
                  is_ipv6 ? "[" : "", host, is_ipv6 ? "]" : "", port);
-    reply_pair(reply, "console", url);
+    reply_field_text(reply, "console", url);
 }
 
 static void reply_node(struct reply *reply, const struct cluster *cluster, const struct placement_map *map,
@@ -54,16 +49,16 @@ static void reply_node(struct reply *reply, const struct cluster *cluster, const
     for (unsigned p = 0; p < PARTITION_COUNT; p++) letters[p] = letter_of(&map->partitions[p], node);
     reply_map(reply, 11);
     row_integer(reply, "id", node);
-    reply_pair(reply, "zone", map->zones[node]);
-    reply_pair(reply, "host", host);
+    reply_field_text(reply, "zone", map->zones[node]);
+    reply_field_text(reply, "host", host);
     row_integer(reply, "port", atomic_load(&member->client_port));
     reply_console(reply, member, host);
-    reply_pair(reply, "state", state_of(cluster, map, node));
+    reply_field_text(reply, "state", state_of(cluster, map, node));
     row_text(reply, "partitions", (struct slice){letters, sizeof letters});
     row_integer(reply, "home", home_of_term(atomic_load(&cluster->home.serving_term)) == node);
     row_integer(reply, "witness", map->witnesses >> node & 1);
     row_integer(reply, "tls_port", atomic_load(&member->tls_port));
-    reply_pair(reply, "site", site);
+    reply_field_text(reply, "site", site);
 }
 
 void cmd_cluster_placement(struct command_context *ctx)

@@ -149,18 +149,6 @@ static const char *resume(struct loader *loader, const struct load_call *call, s
     return loader_resume_primary(loader, call->argv + 2, call->argc - 2);
 }
 
-static void add_text(struct reply *reply, const char *name, const char *text)
-{
-    reply_bulk_text(reply, name);
-    reply_bulk_text(reply, text);
-}
-
-static void add_number(struct reply *reply, const char *name, int64_t number)
-{
-    reply_bulk_text(reply, name);
-    reply_integer(reply, number);
-}
-
 static const char *report(struct loader *loader, const struct load_call *call, struct reply *reply)
 {
     static const char *const accesses[LOAD_ACCESSES] = {"all", "reads", "none"};
@@ -169,22 +157,22 @@ static const char *report(struct loader *loader, const struct load_call *call, s
     if (shard_has_mode(loader->shard, SHARD_LOADING)) return LOADER_IS_STARTING;
     loader_describe(loader, &status);
     reply_map(reply, STATUS_FIELDS);
-    add_text(reply, "state", status.state);
-    add_number(reply, "id", (int64_t)status.id);
-    add_number(reply, "number", (int64_t)status.number);
-    add_number(reply, "node", (int64_t)status.node);
-    add_text(reply, "source", status.source);
-    add_number(reply, "bytes", (int64_t)status.bytes);
-    add_number(reply, "total_bytes", (int64_t)status.total_bytes);
-    add_number(reply, "keys", (int64_t)status.keys);
-    add_number(reply, "total_keys", (int64_t)status.total_keys);
-    add_text(reply, "replid", status.replid);
-    add_number(reply, "offset", status.offset);
-    add_number(reply, "durable_offset", status.durable_offset);
-    add_number(reply, "can_follow", target->can_follow);
-    add_text(reply, "access", accesses[load_state_access(shard_node(loader->shard))]);
-    add_text(reply, "waits_for", status.waits_for);
-    add_text(reply, "error", status.error);
+    reply_field_text(reply, "state", status.state);
+    reply_field_integer(reply, "id", (int64_t)status.id);
+    reply_field_integer(reply, "number", (int64_t)status.number);
+    reply_field_integer(reply, "node", (int64_t)status.node);
+    reply_field_text(reply, "source", status.source);
+    reply_field_integer(reply, "bytes", (int64_t)status.bytes);
+    reply_field_integer(reply, "total_bytes", (int64_t)status.total_bytes);
+    reply_field_integer(reply, "keys", (int64_t)status.keys);
+    reply_field_integer(reply, "total_keys", (int64_t)status.total_keys);
+    reply_field_text(reply, "replid", status.replid);
+    reply_field_integer(reply, "offset", status.offset);
+    reply_field_integer(reply, "durable_offset", status.durable_offset);
+    reply_field_integer(reply, "can_follow", target->can_follow);
+    reply_field_text(reply, "access", accesses[load_state_access(shard_node(loader->shard))]);
+    reply_field_text(reply, "waits_for", status.waits_for);
+    reply_field_text(reply, "error", status.error);
     return NULL;
 }
 

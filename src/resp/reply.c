@@ -161,6 +161,18 @@ void reply_bulk_long(struct reply *r, const void *ptr, size_t len)
     r->at = p + len + 2;
 }
 
+void reply_field_text(struct reply *r, const char *name, const char *text)
+{
+    reply_bulk_text(r, name);
+    reply_bulk_text(r, text);
+}
+
+void reply_field_integer(struct reply *r, const char *name, int64_t value)
+{
+    reply_bulk_text(r, name);
+    reply_integer(r, value);
+}
+
 void reply_bulk_i64(struct reply *r, int64_t value)
 {
     char text[NUMBER_I64_MAX];

@@ -212,6 +212,9 @@ static inline void reply_bulk_text(struct reply *r, const char *s)
 {
     reply_bulk(r, s, strlen(s));
 }
+/* Each writes one field of a map. */
+void reply_field_text(struct reply *r, const char *name, const char *text);
+void reply_field_integer(struct reply *r, const char *name, int64_t value);
 void reply_bulk_i64(struct reply *r, int64_t value); /* an integer as a bulk string */
 void reply_bulkf(struct reply *r, const char *format, ...) __attribute__((format(printf, 2, 3)));
 

@@ -48,11 +48,6 @@ static bool take_named_scene(struct command_context *ctx, struct scene *scene)
 
 /* ---- descriptions: maps in which numbers are strings too ---- */
 
-static void reply_field(struct reply *reply, const char *name, const char *value)
-{
-    row_text(reply, name, (struct slice){value, strlen(value)});
-}
-
 static void reply_number(struct reply *reply, const char *name, uint64_t value)
 {
     reply_bulk_text(reply, name);
@@ -63,9 +58,9 @@ static void reply_number(struct reply *reply, const char *name, uint64_t value)
 static void reply_endpoint(struct command_context *ctx, const struct endpoint *endpoint, const char *role,
                            bool is_up)
 {
-    reply_field(ctx->reply, "ip", sentinel_host(ctx->config, endpoint));
+    reply_field_text(ctx->reply, "ip", sentinel_host(ctx->config, endpoint));
     reply_number(ctx->reply, "port", endpoint->port);
-    reply_field(ctx->reply, "runid", endpoint->id);
+    reply_field_text(ctx->reply, "runid", endpoint->id);
     reply_bulk_text(ctx->reply, "flags");
     reply_bulkf(ctx->reply, is_up ? "%s" : "s_down,%s,disconnected", role);
 }
@@ -84,7 +79,7 @@ static void reply_master(struct command_context *ctx, const struct scene *scene)
     reply_map(ctx->reply, COMMON_FIELDS + 5);
     row_text(ctx->reply, "name", master_name(ctx));
     reply_endpoint(ctx, &endpoint, "master", scene->master != 0);
-    reply_field(ctx->reply, "role-reported", "master");
+    reply_field_text(ctx->reply, "role-reported", "master");
     reply_number(ctx->reply, "config-epoch", scene->term);
     reply_number(ctx->reply, "num-slaves", count_of(scene->replicas));
     reply_number(ctx->reply, "num-other-sentinels", count_of(scene->sentinels));
@@ -104,9 +99,9 @@ static void reply_replica(struct command_context *ctx, const struct scene *scene
     reply_bulkf(ctx->reply, strchr(host, ':') ? "[%s]:%u" : "%s:%u", host, endpoint.port);
     reply_endpoint(ctx, &endpoint, "slave", is_well);
     if (!is_well) reply_down_time(ctx, node);
-    reply_field(ctx->reply, "role-reported", "slave");
-    reply_field(ctx->reply, "master-link-status", is_well && scene->master ? "ok" : "err");
-    reply_field(ctx->reply, "master-host", scene->last ? sentinel_host(ctx->config, &master) : "?");
+    reply_field_text(ctx->reply, "role-reported", "slave");
+    reply_field_text(ctx->reply, "master-link-status", is_well && scene->master ? "ok" : "err");
+    reply_field_text(ctx->reply, "master-host", scene->last ? sentinel_host(ctx->config, &master) : "?");
     reply_number(ctx->reply, "master-port", scene->last ? master.port : 0);
 }
 
@@ -117,7 +112,7 @@ static void reply_sentinel(struct command_context *ctx, const struct scene *scen
     sentinel_choose_port(ctx->shard, node, SESSION_OF_SENTINEL, &endpoint);
     const bool is_up = scene->up & bit_of(node);
     reply_map(ctx->reply, COMMON_FIELDS + !is_up);
-    reply_field(ctx->reply, "name", endpoint.id);
+    reply_field_text(ctx->reply, "name", endpoint.id);
     reply_endpoint(ctx, &endpoint, "sentinel", is_up);
     if (!is_up) reply_down_time(ctx, node);
 }

@@ -120,12 +120,6 @@ static bool is_joining(const struct command_context *ctx, unsigned node)
     return cluster && atomic_load(&cluster->nodes[node].state) == CLUSTER_MEMBER_JOINS;
 }
 
-static void reply_pair(struct reply *reply, const char *name, const char *value)
-{
-    reply_bulk_text(reply, name);
-    reply_bulk_text(reply, value);
-}
-
 static void reply_shard_node(struct command_context *ctx, const struct topology *topology, unsigned node)
 {
     struct reply *reply = ctx->reply;
@@ -133,14 +127,14 @@ static void reply_shard_node(struct command_context *ctx, const struct topology 
     const char *health = is_joining(ctx, node) ? "loading" : "online";
     topology_endpoint(ctx->session, node, &endpoint);
     reply_map(reply, endpoint.hostname[0] ? 8 : 7);
-    reply_pair(reply, "id", endpoint.id);
+    reply_field_text(reply, "id", endpoint.id);
     row_integer(reply, endpoint.is_tls ? "tls-port" : "port", endpoint.port);
-    reply_pair(reply, "ip", endpoint.ip);
-    reply_pair(reply, "endpoint", topology_preferred_host(ctx->config, &endpoint));
-    if (endpoint.hostname[0]) reply_pair(reply, "hostname", endpoint.hostname);
-    reply_pair(reply, "role", "master");
+    reply_field_text(reply, "ip", endpoint.ip);
+    reply_field_text(reply, "endpoint", topology_preferred_host(ctx->config, &endpoint));
+    if (endpoint.hostname[0]) reply_field_text(reply, "hostname", endpoint.hostname);
+    reply_field_text(reply, "role", "master");
     row_integer(reply, "replication-offset", 0);
-    reply_pair(reply, "health", has_node(topology->reachable, node) ? health : "fail");
+    reply_field_text(reply, "health", has_node(topology->reachable, node) ? health : "fail");
 }
 
 static void reply_shard(struct command_context *ctx, const struct topology *topology, unsigned node)

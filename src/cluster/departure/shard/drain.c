@@ -2,11 +2,6 @@
 #include "cluster/shard/peers.h"
 #include "shard/rows.h"
 
-static void reply_text(struct reply *reply, const char *name, const char *text)
-{
-    row_text(reply, name, (struct slice){text, strlen(text)});
-}
-
 static void reply_drain_status(struct reply *reply, const struct cluster *cluster)
 {
     const struct departure_facts facts = departure_read_facts(cluster);
@@ -15,11 +10,11 @@ static void reply_drain_status(struct reply *reply, const struct cluster *cluste
     const bool may_leave = departure_may_go(&facts, DEPARTURE_LEAVE, why_not_leave);
     const char *progress = may_leave ? "drained" : "draining";
     reply_map(reply, 7);
-    reply_text(reply, "state", facts.mode == DRAIN_NONE ? "none" : progress);
+    reply_field_text(reply, "state", facts.mode == DRAIN_NONE ? "none" : progress);
     row_integer(reply, "may_stop", may_stop);
-    reply_text(reply, "why_not_stop", why_not_stop);
+    reply_field_text(reply, "why_not_stop", why_not_stop);
     row_integer(reply, "may_leave", may_leave);
-    reply_text(reply, "why_not_leave", why_not_leave);
+    reply_field_text(reply, "why_not_leave", why_not_leave);
     row_integer(reply, "partitions", facts.held);
     row_integer(reply, "needs_keep", cluster->is_causal);
 }
