@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <strings.h>
 
+#include "acl/file.h"
 #include "base/check.h"
 #include "config/config_text.h"
 
@@ -110,14 +111,6 @@ static enum acl_rule_result allow_first(struct acl_selector *s, const struct com
     return note_rule(s, rule) ? ACL_RULE_OK : ACL_RULE_NO_MEMORY;
 }
 
-/* Blanks would be further rules when the user is read from a file again. */
-static bool has_blanks(struct slice text)
-{
-    for (size_t i = 0; i < text.len; i++)
-        if (!text.ptr[i] || strchr(" \t\n\v\f\r", text.ptr[i])) return true;
-    return false;
-}
-
 /* "+get", "-config|set", "+select|0" */
 static enum acl_rule_result set_one(struct acl_selector *s, struct slice rule)
 {
@@ -134,7 +127,7 @@ static enum acl_rule_result set_one(struct acl_selector *s, struct slice rule)
     command = command_lookup_full(name.ptr, (size_t)(bar - name.ptr));
     if (!command) return ACL_RULE_UNKNOWN;
     if (command->container) return ACL_RULE_TOO_DEEP;
-    if (!word.len || has_blanks(word)) return ACL_RULE_SYNTAX;
+    if (!word.len || acl_file_has_blanks(word)) return ACL_RULE_SYNTAX;
     return command->subcommand_count ? ACL_RULE_UNKNOWN : allow_first(s, command, rule, word);
 }
 
@@ -195,7 +188,7 @@ static enum acl_rule_result set_key(struct acl_selector *s, struct slice rule)
         rights |= right;
     }
     struct slice text = {rule.ptr + at, rule.len - at};
-    if (!rights || has_blanks(text)) return ACL_RULE_SYNTAX;
+    if (!rights || acl_file_has_blanks(text)) return ACL_RULE_SYNTAX;
     return add_key(s, text, rights) ? ACL_RULE_OK : ACL_RULE_NO_MEMORY;
 }
 
@@ -203,7 +196,7 @@ static enum acl_rule_result set_channel(struct acl_selector *s, struct slice rul
 {
     struct slice text = {rule.ptr + 1, rule.len - 1};
     if (s->all_channels) return ACL_RULE_AFTER_ALL_CHANNELS;
-    if (has_blanks(text)) return ACL_RULE_SYNTAX;
+    if (acl_file_has_blanks(text)) return ACL_RULE_SYNTAX;
     if (acl_texts_find(&s->channels, text) >= 0) return ACL_RULE_OK;
     return acl_texts_add(&s->channels, text) ? ACL_RULE_OK : ACL_RULE_NO_MEMORY;
 }

@@ -48,6 +48,11 @@ static inline int stream_id_compare(struct stream_id a, struct stream_id b)
     if (a.ms != b.ms) return a.ms < b.ms ? -1 : 1;
     return a.seq < b.seq ? -1 : a.seq > b.seq;
 }
+
+static inline bool stream_id_is_zero(struct stream_id id)
+{
+    return id.ms == 0 && id.seq == 0;
+}
 /* The next ID, or the one before; false, and *id as it was: there is none. */
 static inline bool stream_id_next(struct stream_id *id)
 {

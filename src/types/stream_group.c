@@ -323,11 +323,6 @@ bool stream_is_unread(const struct value *stream, struct stream_id id)
     return false;
 }
 
-static bool is_zero(struct stream_id id)
-{
-    return id.ms == 0 && id.seq == 0;
-}
-
 /* The first entry's ID; 0-0: there is none. */
 static struct stream_id first_id(const struct value *stream)
 {
@@ -339,7 +334,7 @@ static struct stream_id first_id(const struct value *stream)
  * it was deleted by its ID, as far as the highest such ID tells. */
 static bool counts_on(const struct root *root, const struct stream_group *group, struct stream_id first)
 {
-    bool gap = root->count > 0 && !is_zero(root->max_deleted) &&
+    bool gap = root->count > 0 && !stream_id_is_zero(root->max_deleted) &&
                stream_id_compare(group->last_id, root->max_deleted) <= 0;
     return group->entries_read != STREAM_READ_UNKNOWN && !gap &&
            stream_id_compare(group->last_id, first) >= 0;
@@ -351,11 +346,11 @@ int64_t stream_entries_up_to(const struct value *stream, struct stream_id id)
     if (root.added == 0) return 0;
     int order = stream_id_compare(id, root.last);
     if (root.count == 0 && order <= 0) return (int64_t)root.added;
-    if (!is_zero(id) && stream_id_compare(id, root.max_deleted) < 0) return STREAM_READ_UNKNOWN;
+    if (!stream_id_is_zero(id) && stream_id_compare(id, root.max_deleted) < 0) return STREAM_READ_UNKNOWN;
     if (order == 0) return (int64_t)root.added;
     if (order > 0) return STREAM_READ_UNKNOWN;
     struct stream_id first = first_id(stream);
-    if (!is_zero(root.max_deleted) && stream_id_compare(root.max_deleted, first) >= 0)
+    if (!stream_id_is_zero(root.max_deleted) && stream_id_compare(root.max_deleted, first) >= 0)
         return STREAM_READ_UNKNOWN;
     int from_first = stream_id_compare(id, first);
     if (from_first > 0) return STREAM_READ_UNKNOWN;

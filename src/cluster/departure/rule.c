@@ -5,15 +5,11 @@
 
 #include "base/check.h"
 #include "base/mutant.h"
+#include "crdt/lattice/dot.h"
 
 static struct departure_verdict blame(enum departure_obstacle obstacle, uint64_t nodes)
 {
     return (struct departure_verdict){obstacle, nodes ? (unsigned)__builtin_ctzll(nodes) : 0};
-}
-
-static bool is_majority(uint64_t nodes, uint64_t voters)
-{
-    return 2 * __builtin_popcountll(nodes & voters) > __builtin_popcountll(voters);
 }
 
 /* D1. */

@@ -137,7 +137,7 @@ bool hot_reads_answer(struct forward_shard *own, struct forward_client *client,
     const size_t len =
         may_use_copy(own, client, call, partition) ? write_request(call, session->resp, request) : 0;
     if (!len) return false;
-    DCHECK(partition == plan_partition(call->argv[1])); /* the holder reports changes by this */
+    DCHECK(partition == partition_of_key(call->argv[1])); /* the holder reports changes by this */
     const struct hot_read read = {.request = {request, len},
                                   .key_len = (uint16_t)call->argv[1].len,
                                   .partition = (uint16_t)partition,
@@ -204,7 +204,7 @@ void hot_reads_grant(const struct forward_shard *own, unsigned node, uint8_t db,
 {
     for (struct reader reader = reader_of(keys); reader_has_more(&reader);) {
         const struct slice key = read_string(&reader);
-        const unsigned p = plan_partition(key);
+        const unsigned p = partition_of_key(key);
         struct partition *partition = shard_node(own->shard)->partitions[p];
         const bool is_held = bitmap_has(&own->map->served, p) &&
                              (take_try(own->shard, partition) || take_insist(own->shard, partition));

@@ -525,11 +525,6 @@ unsigned plan_holder(const struct forward_shard *own, const struct forward_clien
 void plan_make(const struct forward_shard *own, const struct forward_client *client,
                const struct forward_call *call, struct forward_plan *plan);
 
-static inline unsigned plan_partition(struct slice key)
-{
-    return PARTITION_OF_SLOT(key_slot(key.ptr, key.len));
-}
-
 static inline unsigned plan_node(const struct forward_shard *own, const struct forward_client *client,
                                  const struct forward_plan *plan, unsigned partition)
 {

@@ -57,7 +57,7 @@ static void add_keys(const struct forward_shard *own, const struct forward_call 
     for (uint32_t r = 0; r < keys.range_count; r++)
         for (uint32_t k = 0; k < keys.range[r].count; k++) {
             const struct slice name = call->argv[keys.range[r].first + k * keys.range[r].step];
-            if (!home_keys_classify(own->home_keys, name)) bitmap_add(out, plan_partition(name));
+            if (!home_keys_classify(own->home_keys, name)) bitmap_add(out, partition_of_key(name));
         }
 }
 
@@ -277,7 +277,7 @@ void plan_make(const struct forward_shard *own, const struct forward_client *cli
             may_open_cursor(call) || (client->relay.is_part && command->flags & COMMAND_SEARCHES);
         if (plan->is_alone && command->flags & COMMAND_SEARCHES) plan->hole.kind = HOLE_PARTS;
     } else if (LIKELY(command->route == COMMAND_ROUTE_KEY && command->key_first < call->argc)) {
-        const unsigned partition = plan_partition(call->argv[command->key_first]);
+        const unsigned partition = partition_of_key(call->argv[command->key_first]);
         bitmap_add(&plan->partitions, partition);
         plan->kind = PLAN_WHOLE;
         plan->node = plan_holder(own, client, partition);

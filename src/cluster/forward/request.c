@@ -133,7 +133,7 @@ void request_split(const struct forward_shard *own, struct forward_client *clien
     uint32_t counts[ORIGIN_NODES] = {0};
     uint64_t nodes = 0;
     for (int i = begin; i < end; i += step) {
-        const unsigned node = plan_holder(own, client, plan_partition(call->argv[i]));
+        const unsigned node = plan_holder(own, client, partition_of_key(call->argv[i]));
         write_byte(&window->key_nodes, node);
         counts[node] += (uint32_t)step;
         nodes |= forward_bit(node);

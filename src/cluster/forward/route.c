@@ -477,7 +477,7 @@ static bool runs_at_once(const struct forward_shard *own, struct forward_client 
     if (command->route != COMMAND_ROUTE_KEY || command->key_first >= call->argc ||
         home_keys_classify(own->home_keys, call->argv[command->key_first]))
         return false;
-    const unsigned partition = plan_partition(call->argv[command->key_first]);
+    const unsigned partition = partition_of_key(call->argv[command->key_first]);
     return bitmap_has(&own->map->local, partition) && route_runs_here(&client->relay, command, partition);
 }
 

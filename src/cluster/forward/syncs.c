@@ -32,11 +32,6 @@ bool syncs_has_answered(struct forward_shard *own, unsigned node, struct forward
     return false;
 }
 
-static bool is_majority(uint64_t nodes, uint64_t voters)
-{
-    return 2 * __builtin_popcountll(nodes & voters) > __builtin_popcountll(voters);
-}
-
 bool syncs_is_over(struct forward_shard *own, struct forward_round round, uint64_t needed)
 {
     const uint64_t voters = own->home ? atomic_load(&own->cluster->home.voters) : 0;

@@ -31,18 +31,13 @@ static struct slice take_record(struct slice *records, struct record *record)
     return bytes;
 }
 
-static bool is_of_keyspace(const struct record *record)
-{
-    return record->op == RECORD_FLUSH || record->op == RECORD_SWAP;
-}
-
 static bool add_keys(struct home_undo *undo, const struct home_letter *letter)
 {
     struct home_entry entry;
     if (!home_entry_read(home_letter_bytes(letter), &entry)) return false;
     while (entry.records.len) {
         struct record record;
-        if (!take_record(&entry.records, &record).len || is_of_keyspace(&record)) return false;
+        if (!take_record(&entry.records, &record).len || home_record_is_of_all(&record)) return false;
         const struct undo_key key = {.name = record.key, .keyspace = record.keyspace};
         if (undo->count && !compare_keys(&key, &undo->keys[undo->count - 1])) continue;
         if (undo->count == KEYS_MAX) return false;
@@ -90,7 +85,7 @@ bool undo_filter(struct home_undo *undo, struct slice records, struct buffer *ou
         const struct slice bytes = take_record(&records, &record);
         if (!bytes.len) return false;
         const struct undo_key wanted = {.name = record.key, .keyspace = record.keyspace};
-        struct undo_key *key = is_of_keyspace(&record)
+        struct undo_key *key = home_record_is_of_all(&record)
                                    ? NULL
                                    : bsearch(&wanted, undo->keys, undo->count, sizeof wanted, compare_keys);
         if (key && record.op == RECORD_KEY_DELETE) key->is_replaced = true;

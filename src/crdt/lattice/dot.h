@@ -111,4 +111,10 @@ static inline uint64_t dot_newer(const struct origins *origins, uint64_t dot, ui
     return dot_is_before(origins, dot, other) ? other : dot;
 }
 
+/* Both are sets of node IDs, with a bit for each. */
+static inline bool is_majority(uint64_t nodes, uint64_t voters)
+{
+    return 2 * __builtin_popcountll(nodes & voters) > __builtin_popcountll(voters);
+}
+
 #endif

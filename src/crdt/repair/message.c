@@ -103,10 +103,7 @@ struct bitmap256 message_read_dbs(struct reader *body)
 
 struct repair_key message_key_name(struct slice crdt_key)
 {
-    struct reader reader = reader_of(crdt_key);
-    struct key_message message;
-    key_message_read(&reader, &message);
-    CHECK(!reader.failed);
+    const struct key_message message = key_message_of(crdt_key);
     return (struct repair_key){message.db, message.key};
 }
 

@@ -50,16 +50,6 @@ static inline struct search_value table_get(const struct pages *table, uint32_t 
     return table_unpack(cells[slot]);
 }
 
-static inline struct search_value value_of_number(double number)
-{
-    return (struct search_value){.kind = SEARCH_NUMBER, .number = number};
-}
-
-static inline struct search_value value_of_string(struct slice string)
-{
-    return (struct search_value){.kind = SEARCH_STRING, .string = string};
-}
-
 static inline struct search_value value_null(void)
 {
     return (struct search_value){.kind = SEARCH_NULL};

@@ -19,6 +19,16 @@ struct search_value {
     };
 };
 
+static inline struct search_value value_of_number(double number)
+{
+    return (struct search_value){.kind = SEARCH_NUMBER, .number = number};
+}
+
+static inline struct search_value value_of_string(struct slice string)
+{
+    return (struct search_value){.kind = SEARCH_STRING, .string = string};
+}
+
 #define SEARCH_NUMBER_MAX 32U
 
 /* As Redis's search shows it: integers in full, others with 12 digits. Returns the length. */

@@ -25,16 +25,6 @@ static const struct document *open_document(struct loader *loader)
     return &loader->document;
 }
 
-static struct search_value number_value(double number)
-{
-    return (struct search_value){.kind = SEARCH_NUMBER, .number = number};
-}
-
-static struct search_value string_value(struct slice string)
-{
-    return (struct search_value){.kind = SEARCH_STRING, .string = string};
-}
-
 static struct search_value load_stored(struct loader *loader, struct slice identifier, bool folds_case)
 {
     struct index_tools *tools = loader->matcher->step->tools;
@@ -44,7 +34,7 @@ static struct search_value load_stored(struct loader *loader, struct slice ident
     if (exists && folds_case) text = text_fold(text, &tools->word);
     loader->matcher->has_failed |= tools->scratch[0].failed || tools->scratch[1].failed || tools->word.failed;
     loader->matcher->step->work -= LOAD_WORK + (int64_t)text.len / 32;
-    return exists ? string_value(text) : (struct search_value){0};
+    return exists ? value_of_string(text) : (struct search_value){0};
 }
 
 /* It is valid until the next one is loaded. */
@@ -53,18 +43,18 @@ static struct search_value load(struct loader *loader, const struct column *colu
     const struct matcher *matcher = loader->matcher;
     double number;
     switch ((enum column_kind)column->kind) {
-    case COLUMN_KEY: return string_value(record_key(loader->record));
-    case COLUMN_SCORE: return number_value(loader->hit->score);
+    case COLUMN_KEY: return value_of_string(record_key(loader->record));
+    case COLUMN_SCORE: return value_of_number(loader->hit->score);
     case COLUMN_STORED: return load_stored(loader, column->identifier, column->folds_case);
     case COLUMN_NUMBER:
         if (!record_field(loader->record, column->field).len) break;
         memcpy(&number, record_field(loader->record, column->field).ptr, sizeof number);
-        return number_value(number);
+        return value_of_number(number);
     case COLUMN_DISTANCE:
-        if (column->near == matcher->request->query.knn) return number_value(loader->hit->distance);
+        if (column->near == matcher->request->query.knn) return value_of_number(loader->hit->distance);
         if (near_distance(matcher, column->near, loader->hit->place % SEGMENT_DOCS, &number) &&
             number <= column->near->near.radius)
-            return number_value(number);
+            return value_of_number(number);
     }
     return (struct search_value){0};
 }
@@ -96,8 +86,8 @@ static uint64_t visit_all(struct loader *loader, pair_visit *visit, void *contex
 
 static void copy_pair(void *context, struct slice name, struct slice value)
 {
-    hit_write_value(context, string_value(name));
-    hit_write_value(context, string_value(value));
+    hit_write_value(context, value_of_string(name));
+    hit_write_value(context, value_of_string(value));
 }
 
 void columns_copy(struct matcher *matcher, const struct columns *columns, const struct hit *hit,

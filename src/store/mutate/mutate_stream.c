@@ -69,17 +69,12 @@ int mutate_stream_insert(struct entry *entry, struct stream_id id, struct slice 
     return mutate_stream_set(entry, &state);
 }
 
-static bool is_zero(struct stream_id id)
-{
-    return id.ms == 0 && id.seq == 0;
-}
-
 int mutate_stream_use(struct entry *entry, struct stream_id id)
 {
     struct stream_state state = {0};
     if (entry->item) state = stream_state(&entry->value);
     if (stream_id_compare(id, state.last) > 0) state.last = id;
-    state.added += !is_zero(id);
+    state.added += !stream_id_is_zero(id);
     return mutate_stream_set(entry, &state);
 }
 

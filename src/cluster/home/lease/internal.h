@@ -159,11 +159,6 @@ static inline uint64_t lowest_of(uint64_t nodes)
     return nodes & -nodes;
 }
 
-static inline bool is_majority(uint64_t nodes, uint64_t voters)
-{
-    return 2 * count_of(nodes & voters) > count_of(voters);
-}
-
 static inline bool role_leads(uint64_t role)
 {
     return role == LEASE_HOME || role == LEASE_RESIGNING;
