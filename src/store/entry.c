@@ -8,6 +8,7 @@
 #include "store/follow.h"
 #include "store/in_use.h"
 #include "store/usage.h"
+#include "types/ints.h"
 
 bool entry_resize_area(struct value *value, uint32_t len)
 {
@@ -328,26 +329,12 @@ bool entry_replace(struct entry *entry, enum item_type type, enum item_represent
 
 /* ---- reading ---- */
 
-static int64_t load_int(const uint8_t *bytes, uint32_t len)
-{
-    int8_t i8;
-    int16_t i16;
-    int32_t i32;
-    int64_t i64;
-    switch (len) {
-    case 1: memcpy(&i8, bytes, 1); return i8;
-    case 2: memcpy(&i16, bytes, 2); return i16;
-    case 4: memcpy(&i32, bytes, 4); return i32;
-    default: memcpy(&i64, bytes, 8); return i64;
-    }
-}
-
 struct slice entry_string(const struct entry *entry, char *scratch)
 {
     DCHECK(item_type(entry->item) == ITEM_STRING);
     switch (item_representation(entry->item)) {
     case ITEM_INT: {
-        size_t len = number_format_i64(scratch, load_int(entry->value.bytes, entry->value.len));
+        size_t len = number_format_i64(scratch, ints_load(entry->value.bytes, entry->value.len));
         return (struct slice){scratch, len};
     }
     case ITEM_LARGE: {
@@ -368,7 +355,7 @@ size_t entry_string_len(const struct entry *entry)
 bool entry_integer(const struct entry *entry, int64_t *out)
 {
     if (item_representation(entry->item) == ITEM_INT) {
-        *out = load_int(entry->value.bytes, entry->value.len);
+        *out = ints_load(entry->value.bytes, entry->value.len);
         return true;
     }
     struct slice s = entry_string(entry, NULL);

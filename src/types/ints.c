@@ -8,18 +8,6 @@ static uint8_t width_of(int64_t value)
     return value == (int16_t)value ? 2 : value == (int32_t)value ? 4 : 8;
 }
 
-static int64_t load(const uint8_t *at, uint8_t width)
-{
-    int16_t i16;
-    int32_t i32;
-    int64_t i64;
-    switch (width) {
-    case 2: memcpy(&i16, at, 2); return i16;
-    case 4: memcpy(&i32, at, 4); return i32;
-    default: memcpy(&i64, at, 8); return i64;
-    }
-}
-
 static void store(uint8_t *at, uint8_t width, int64_t value)
 {
     for (uint8_t i = 0; i < width; i++) at[i] = (uint8_t)((uint64_t)value >> (8 * i));
@@ -28,7 +16,7 @@ static void store(uint8_t *at, uint8_t width, int64_t value)
 int64_t ints_at(const struct value *ints, uint32_t index)
 {
     DCHECK(index < ints_count(ints));
-    return load(ints->bytes + INTS_HEADER + (size_t)index * ints->bytes[1], ints->bytes[1]);
+    return ints_load(ints->bytes + INTS_HEADER + (size_t)index * ints->bytes[1], ints->bytes[1]);
 }
 
 bool ints_find(const struct value *ints, int64_t value, uint32_t *index)
@@ -63,7 +51,7 @@ bool ints_insert(struct value *ints, uint32_t index, int64_t value)
     } else { /* from behind, so that the wider ones do not run over those still to be widened */
         for (uint32_t i = count; i-- > 0;)
             store(first + (size_t)(i + (i >= index + MUTANT(ints_widen_shift))) * width, width,
-                  load(first + (size_t)i * old, old));
+                  ints_load(first + (size_t)i * old, old));
     }
     store(first + (size_t)index * width, width, value);
     ints->bytes[1] = width;

@@ -14,6 +14,20 @@
 
 #define INTS_HEADER 2u
 
+/* Reads a signed integer of 1, 2, 4 or 8 bytes. */
+static inline int64_t ints_load(const uint8_t *bytes, uint32_t width)
+{
+    int16_t i16;
+    int32_t i32;
+    int64_t i64;
+    switch (width) {
+    case 1: return (int8_t)*bytes;
+    case 2: memcpy(&i16, bytes, 2); return i16;
+    case 4: memcpy(&i32, bytes, 4); return i32;
+    default: memcpy(&i64, bytes, 8); return i64;
+    }
+}
+
 static inline uint32_t ints_count(const struct value *ints)
 {
     return (ints->len - INTS_HEADER) / ints->bytes[1];

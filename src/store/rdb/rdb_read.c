@@ -88,20 +88,6 @@ static int read_members(struct rdb_reader *r, bool binary)
     return RDB_OK;
 }
 
-static int read_fields(struct rdb_reader *r)
-{
-    uint64_t count;
-    struct slice field, value;
-    TRY(read_count(r, 2, &count));
-    TRY(begin(r, RDB_KIND_HASH, count));
-    while (count--) {
-        TRY(rdb_read_string(r, &r->first, &field));
-        TRY(rdb_read_string(r, &r->second, &value));
-        TRY(give_field(r, field, value, RDB_NO_DEADLINE));
-    }
-    return RDB_OK;
-}
-
 /* <deadline> <field> <value> each; the deadline is 0 for none, else absolute (pre_ga), or counted from the
  * earliest one, which stands in front, plus 1. */
 static int read_fields_with_deadlines(struct rdb_reader *r, bool pre_ga)
@@ -123,17 +109,17 @@ static int read_fields_with_deadlines(struct rdb_reader *r, bool pre_ga)
     return RDB_OK;
 }
 
-/* <field> <value> <deadline> each; the deadline is absolute, or -1. */
-static int read_valkey_fields(struct rdb_reader *r)
+/* <field> <value> each. In Valkey's format a <deadline> follows, which is absolute, or -1. */
+static int read_fields(struct rdb_reader *r, bool is_valkey)
 {
-    uint64_t count, deadline;
+    uint64_t count, deadline = (uint64_t)RDB_NO_DEADLINE;
     struct slice field, value;
-    TRY(read_count(r, 10, &count));
+    TRY(read_count(r, is_valkey ? 10 : 2, &count));
     TRY(begin(r, RDB_KIND_HASH, count));
     while (count--) {
         TRY(rdb_read_string(r, &r->first, &field));
         TRY(rdb_read_string(r, &r->second, &value));
-        TRY(rdb_read_little(r, 8, &deadline));
+        if (is_valkey) TRY(rdb_read_little(r, 8, &deadline));
         if (deadline != UINT64_MAX && deadline > (uint64_t)DEADLINE_MAX) return RDB_CORRUPT;
         TRY(give_field(r, field, value, (int64_t)deadline));
     }
@@ -300,10 +286,10 @@ static int read_typed(struct rdb_reader *r, uint8_t type)
     case RDB_SET: return read_elements(r, RDB_KIND_SET);
     case RDB_ZSET: return read_members(r, false);
     case RDB_ZSET_2: return read_members(r, true);
-    case RDB_HASH: return read_fields(r);
+    case RDB_HASH: return read_fields(r, false);
     case RDB_HASH_METADATA_PRE_GA: return read_fields_with_deadlines(r, true);
     case RDB_HASH_METADATA: return read_fields_with_deadlines(r, false);
-    case RDB_VALKEY_HASH_2: return read_valkey_fields(r);
+    case RDB_VALKEY_HASH_2: return read_fields(r, true);
     case RDB_HASH_ZIPMAP: return read_zipmap(r);
     case RDB_LIST_ZIPLIST: return read_packed_elements(r, RDB_KIND_LIST, true);
     case RDB_LIST_QUICKLIST: return read_quicklist(r, false);
