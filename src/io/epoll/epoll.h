@@ -96,16 +96,10 @@ struct io_conn *epoll_attach(struct io *io, io_socket socket, void *user);
 struct io_conn *epoll_connect(struct io *io, const char *address, uint16_t port, void *user, int *error);
 void epoll_detach(struct io_conn *conn);
 void epoll_close(struct io_conn *conn);
-void epoll_discard(struct io *io, io_socket socket);
 size_t epoll_recv_now(struct io_conn *conn, void *buf, size_t len);
 void epoll_recv_pause(struct io_conn *conn);
 void epoll_recv_resume(struct io_conn *conn);
 void epoll_send(struct io_conn *conn, const struct io_slice *slices, int count, bool lazy);
-int epoll_set_keepalive(struct io_conn *conn, int seconds);
-int epoll_limit_unsent(struct io_conn *conn, int bytes);
-int epoll_drop_unsent_at_close(struct io_conn *conn);
-void epoll_peer_address(struct io_conn *conn, char *buf);
-void epoll_local_address(struct io_conn *conn, char *buf);
 int64_t epoll_conn_fd(struct io_conn *conn);
 
 /* epoll_listen.c */

@@ -279,12 +279,6 @@ void epoll_close(struct io_conn *conn)
     complete(e, c);
 }
 
-void epoll_discard(struct io *io, io_socket socket)
-{
-    CHECK(socket >= 0);
-    close((int)socket);
-}
-
 size_t epoll_recv_now(struct io_conn *conn, void *buf, size_t len)
 {
     struct epoll_conn *c = of_base(conn);
@@ -307,26 +301,6 @@ void epoll_recv_resume(struct io_conn *conn)
     want_receive(io_of(c), c);
 }
 
-int epoll_set_keepalive(struct io_conn *conn, int seconds)
-{
-    return posix_set_keepalive(of_base(conn)->fd, seconds);
-}
-int epoll_limit_unsent(struct io_conn *conn, int bytes)
-{
-    return posix_limit_unsent(of_base(conn)->fd, bytes);
-}
-int epoll_drop_unsent_at_close(struct io_conn *conn)
-{
-    return posix_drop_unsent_at_close(of_base(conn)->fd);
-}
-void epoll_peer_address(struct io_conn *conn, char *buf)
-{
-    posix_peer_address(of_base(conn)->fd, buf);
-}
-void epoll_local_address(struct io_conn *conn, char *buf)
-{
-    posix_local_address(of_base(conn)->fd, buf);
-}
 int64_t epoll_conn_fd(struct io_conn *conn)
 {
     return of_base(conn)->fd;

@@ -48,11 +48,12 @@ int posix_socket(int family, bool nonblocking); /* TCP_NODELAY set unless AF_UNI
 /* As posix_parse_address; with a '/' in it the path of a unix socket; "@name": an abstract one. */
 int posix_connect_address(const char *address, uint16_t port, union posix_address *out, socklen_t *len);
 size_t posix_recv_now(int fd, void *buf, size_t len, int *error); /* sets *error only on a failure */
-int posix_set_keepalive(int fd, int seconds);
-int posix_limit_unsent(int fd, int bytes);
-int posix_drop_unsent_at_close(int fd);
-void posix_peer_address(int fd, char *buf);
-void posix_local_address(int fd, char *buf);
+void posix_discard(struct io *unused, io_socket socket);
+int posix_set_keepalive(struct io_conn *conn, int seconds);
+int posix_limit_unsent(struct io_conn *conn, int bytes);
+int posix_drop_unsent_at_close(struct io_conn *conn);
+void posix_peer_address(struct io_conn *conn, char *buf);
+void posix_local_address(struct io_conn *conn, char *buf);
 /* Errors of accept() that concern only the connection that was to be accepted. */
 bool posix_accept_error_is_transient(int error);
 
@@ -87,5 +88,19 @@ int64_t posix_disk_free(struct io *io, const char *path);
 char *posix_parent(const char *path);       /* the directory that holds it, malloc'ed; NULL: no memory */
 int posix_directory_sync(const char *path); /* of this directory */
 int posix_name_sync(const char *path);      /* of the directory that holds it */
+
+/* The members of struct io_ops that are the same in both backends. */
+#define POSIX_OPS                                                                                            \
+    .realtime_us = posix_realtime_us, .entropy = posix_entropy, .thread_cpu_us = posix_thread_cpu_us,        \
+    .usage = posix_usage, .stall = posix_stall, .discard = posix_discard,                                    \
+    .set_keepalive = posix_set_keepalive, .limit_unsent = posix_limit_unsent,                                \
+    .drop_unsent_at_close = posix_drop_unsent_at_close, .peer_address = posix_peer_address,                  \
+    .local_address = posix_local_address, .datagrams_open = posix_datagrams_open,                            \
+    .datagrams_send = posix_datagrams_send, .datagrams_close = posix_datagrams_close,                        \
+    .file_load = posix_file_load, .file_load_range = posix_file_load_range,                                  \
+    .file_store_atomic = posix_file_store_atomic, .file_append = posix_file_append,                          \
+    .scratch_open = posix_scratch_open, .file_remove = posix_file_remove,                                    \
+    .file_rename_new = posix_file_rename_new, .file_size = posix_file_size, .file_glob = posix_file_glob,    \
+    .dir_make = posix_dir_make, .dir_list = posix_dir_list, .disk_free = posix_disk_free
 
 #endif

@@ -148,8 +148,15 @@ int posix_connect_address(const char *address, uint16_t port, union posix_addres
     return 0;
 }
 
-int posix_set_keepalive(int fd, int seconds)
+void posix_discard(struct io *unused, io_socket socket)
 {
+    CHECK(socket >= 0);
+    close((int)socket);
+}
+
+int posix_set_keepalive(struct io_conn *conn, int seconds)
+{
+    const int fd = (int)io_conn_fd(conn);
     int on = seconds > 0;
     if (setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof(on)) < 0) return -errno;
     union posix_address a;
@@ -166,15 +173,17 @@ int posix_set_keepalive(int fd, int seconds)
     return 0;
 }
 
-int posix_limit_unsent(int fd, int bytes)
+int posix_limit_unsent(struct io_conn *conn, int bytes)
 {
-    return setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &bytes, sizeof(bytes)) < 0 ? -errno : 0;
+    return setsockopt((int)io_conn_fd(conn), IPPROTO_TCP, TCP_NOTSENT_LOWAT, &bytes, sizeof(bytes)) < 0
+               ? -errno
+               : 0;
 }
 
-int posix_drop_unsent_at_close(int fd)
+int posix_drop_unsent_at_close(struct io_conn *conn)
 {
     const struct linger none = {.l_onoff = 1, .l_linger = 0};
-    return setsockopt(fd, SOL_SOCKET, SO_LINGER, &none, sizeof(none)) < 0 ? -errno : 0;
+    return setsockopt((int)io_conn_fd(conn), SOL_SOCKET, SO_LINGER, &none, sizeof(none)) < 0 ? -errno : 0;
 }
 
 static void format_address(const union posix_address *a, char *buf)
@@ -191,26 +200,26 @@ static void format_address(const union posix_address *a, char *buf)
     }
 }
 
-void posix_local_address(int fd, char *buf)
+void posix_local_address(struct io_conn *conn, char *buf)
 {
     union posix_address a;
     socklen_t len = sizeof(a);
     memset(&a, 0, sizeof(a));
-    if (getsockname(fd, &a.any, &len) < 0)
+    if (getsockname((int)io_conn_fd(conn), &a.any, &len) < 0)
         snprintf(buf, IO_ADDRESS_MAX, "?:0");
     else
         format_address(&a, buf);
 }
 
-void posix_peer_address(int fd, char *buf)
+void posix_peer_address(struct io_conn *conn, char *buf)
 {
     union posix_address a;
     socklen_t len = sizeof(a);
     memset(&a, 0, sizeof(a));
-    if (getpeername(fd, &a.any, &len) < 0)
+    if (getpeername((int)io_conn_fd(conn), &a.any, &len) < 0)
         snprintf(buf, IO_ADDRESS_MAX, "?:0"); /* the peer has gone already */
     else if (a.any.sa_family == AF_UNIX && len <= offsetof(struct sockaddr_un, sun_path))
-        posix_local_address(fd, buf); /* a unix client has no name of its own: show the socket's */
+        posix_local_address(conn, buf); /* a unix client has no name of its own: show the socket's */
     else
         format_address(&a, buf);
 }

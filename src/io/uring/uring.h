@@ -167,16 +167,10 @@ struct io_conn *uring_attach(struct io *io, io_socket socket, void *user);
 struct io_conn *uring_connect(struct io *io, const char *address, uint16_t port, void *user, int *error);
 void uring_detach(struct io_conn *conn);
 void uring_close_conn(struct io_conn *conn);
-void uring_discard(struct io *io, io_socket socket);
 size_t uring_recv_now(struct io_conn *conn, void *buf, size_t len);
 void uring_recv_pause(struct io_conn *conn);
 void uring_recv_resume(struct io_conn *conn);
 void uring_send(struct io_conn *conn, const struct io_slice *slices, int count, bool lazy);
-int uring_set_keepalive(struct io_conn *conn, int seconds);
-int uring_limit_unsent(struct io_conn *conn, int bytes);
-int uring_drop_unsent_at_close(struct io_conn *conn);
-void uring_peer_address(struct io_conn *conn, char *buf);
-void uring_local_address(struct io_conn *conn, char *buf);
 int64_t uring_conn_fd(struct io_conn *conn);
 
 /* uring_listen.c */

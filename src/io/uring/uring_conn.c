@@ -305,12 +305,6 @@ void uring_close_conn(struct io_conn *conn)
     complete_if_over(u, c);
 }
 
-void uring_discard(struct io *io, io_socket socket)
-{
-    CHECK(socket >= 0);
-    close((int)socket);
-}
-
 /* `c` may be gone afterwards, or back in `done` for want of room. */
 static int put_conn(struct uring_io *u, struct uring_conn *c, struct io_completion *out, int n, int max)
 {
@@ -338,26 +332,6 @@ int uring_put_done(struct uring_io *u, struct list *list, struct io_completion *
     return n;
 }
 
-int uring_set_keepalive(struct io_conn *conn, int seconds)
-{
-    return posix_set_keepalive(of_base(conn)->fd, seconds);
-}
-int uring_limit_unsent(struct io_conn *conn, int bytes)
-{
-    return posix_limit_unsent(of_base(conn)->fd, bytes);
-}
-int uring_drop_unsent_at_close(struct io_conn *conn)
-{
-    return posix_drop_unsent_at_close(of_base(conn)->fd);
-}
-void uring_peer_address(struct io_conn *conn, char *buf)
-{
-    posix_peer_address(of_base(conn)->fd, buf);
-}
-void uring_local_address(struct io_conn *conn, char *buf)
-{
-    posix_local_address(of_base(conn)->fd, buf);
-}
 int64_t uring_conn_fd(struct io_conn *conn)
 {
     return of_base(conn)->fd;
