@@ -25,4 +25,14 @@ _Noreturn void check_failed(const char *expression, const char *file, int line);
 /* The struct that a member stands in. */
 #define OWNER_OF(at, type, member) ((type *)(void *)((char *)(at)-offsetof(type, member)))
 
+static inline uint64_t min_u64(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+static inline int64_t clamp_i64(int64_t value, int64_t least, int64_t most)
+{
+    return value < least ? least : value > most ? most : value;
+}
+
 #endif

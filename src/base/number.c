@@ -17,6 +17,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/slice.h"
+
 static const char digit_pairs[] =
     "00010203040506070809101112131415161718192021222324252627282930313233343536373839"
     "40414243444546474849505152535455565758596061626364656667686970717273747576777879"
@@ -168,15 +170,10 @@ static char *terminated_copy(const char *s, size_t len, char *small, size_t smal
     return copy;
 }
 
-static bool is_space(char c)
-{
-    return c == ' ' || (c >= '\t' && c <= '\r');
-}
-
 bool number_parse_double(const char *s, size_t len, double *out)
 {
     if (parse_simple_double(s, len, out)) return true;
-    if (len == 0 || is_space(s[0])) return false;
+    if (len == 0 || ascii_is_space(s[0])) return false;
     char small[400];
     char *copy = terminated_copy(s, len, small, sizeof small);
     if (copy == NULL) return false;
@@ -193,7 +190,7 @@ bool number_parse_double(const char *s, size_t len, double *out)
 
 bool number_parse_long_double(const char *s, size_t len, long double *out)
 {
-    if (len == 0 || len >= NUMBER_LONG_DOUBLE_MAX || is_space(s[0])) return false;
+    if (len == 0 || len >= NUMBER_LONG_DOUBLE_MAX || ascii_is_space(s[0])) return false;
     char copy[NUMBER_LONG_DOUBLE_MAX];
     memcpy(copy, s, len);
     copy[len] = 0;

@@ -26,6 +26,17 @@ static inline int slice_compare(struct slice a, struct slice b)
     return order ? order : (a.len > b.len) - (a.len < b.len);
 }
 
+/* slice_compare() for qsort() and bsearch(). */
+static inline int slice_compare_at(const void *a, const void *b)
+{
+    return slice_compare(*(const struct slice *)a, *(const struct slice *)b);
+}
+
+static inline bool slice_has_prefix(struct slice text, struct slice prefix)
+{
+    return text.len >= prefix.len && memcmp(text.ptr, prefix.ptr, prefix.len) == 0;
+}
+
 /* memcmp without the call for names of usual length: the last eight bytes overlap the ones before. */
 static inline bool slice_same_name(const void *a, const void *b, size_t len)
 {
@@ -40,6 +51,24 @@ static inline bool slice_same_name(const void *a, const void *b, size_t len)
     memcpy(&x, p + len - 8, 8);
     memcpy(&y, q + len - 8, 8);
     return x == y;
+}
+
+static inline bool ascii_is_space(char c)
+{
+    return c == ' ' || (c >= '\t' && c <= '\r');
+}
+
+static inline bool ascii_is_digit(char c)
+{
+    return c >= '0' && c <= '9';
+}
+
+/* Returns -1 if it is not a hexadecimal digit. */
+static inline int ascii_hex_value(char c)
+{
+    if (ascii_is_digit(c)) return c - '0';
+    c |= 0x20;
+    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
 }
 
 /* Turns A-Z among eight bytes into a-z and leaves all others alone, those above 127 too. */

@@ -40,11 +40,6 @@ struct reading {
     uint8_t has_cluster;
 } __attribute__((packed));
 
-static int64_t nearest(int64_t us, int64_t least_us, int64_t most_us)
-{
-    return us < least_us ? least_us : us > most_us ? most_us : us;
-}
-
 static void read_own(struct cluster_thread *t)
 {
     int64_t before_us = io_monotonic_us(t->io), wall_us = io_realtime_us(t->io);
@@ -87,7 +82,7 @@ static void clock_take(struct cluster_link *link, struct reader *reader)
     memcpy(&reading, body.ptr, sizeof reading);
     reader_require(reader, is_time(reading.now_us) && is_time(reading.wall_us) && is_time(reading.agreed_us));
     if (reader->failed) return;
-    int64_t trip_us = t->now_us - nearest(reading.yours_us, link->proved_us, t->now_us);
+    int64_t trip_us = t->now_us - clamp_i64(reading.yours_us, link->proved_us, t->now_us);
     if (!link->has_reading || trip_us < link->trip_us) link->trip_us = trip_us;
     link->has_reading = true;
     link->ahead_us = reading.now_us - t->now_us;
@@ -100,14 +95,14 @@ static void clock_take(struct cluster_link *link, struct reader *reader)
     if (t->status->state != MEMBERSHIP_SERVING && reading.has_cluster &&
         !MUTANT(starts_by_own_clock)) /* C2 */
         atomic_store(&t->shared->zero_us,
-                     nearest(atomic_load(&t->shared->zero_us), agreed_us, agreed_us + trip_us));
+                     clamp_i64(atomic_load(&t->shared->zero_us), agreed_us, agreed_us + trip_us));
 }
 
 /* How far this node's clock is certainly ahead of one with that zero; negative: behind. */
 static int64_t lead_us(const struct cluster_thread *t, unsigned node, int64_t zero_us)
 {
     const struct cluster_clock *clock = &t->clock->clocks[node];
-    return t->now_us < clock->until_us ? nearest(zero_us, clock->least_us, clock->most_us) - zero_us : 0;
+    return t->now_us < clock->until_us ? clamp_i64(zero_us, clock->least_us, clock->most_us) - zero_us : 0;
 }
 
 /* So many clocks move the time. One alone does only where there never was another. */

@@ -6,14 +6,10 @@
 
 #define UTF8_BOM SLICE("\xef\xbb\xbf")
 
-static bool has_prefix(struct slice text, struct slice prefix)
-{
-    return text.len >= prefix.len && memcmp(text.ptr, prefix.ptr, prefix.len) == 0;
-}
-
 static struct slice skip_prefix(struct slice text, struct slice prefix)
 {
-    return has_prefix(text, prefix) ? (struct slice){text.ptr + prefix.len, text.len - prefix.len} : text;
+    return slice_has_prefix(text, prefix) ? (struct slice){text.ptr + prefix.len, text.len - prefix.len}
+                                          : text;
 }
 
 static void append_utf8(struct config_text *out, uint32_t code)
@@ -61,11 +57,11 @@ const char *config_decode(struct slice file, struct config_text *out)
 {
     const struct slice little = SLICE("\xff\xfe");
     const struct slice big = SLICE("\xfe\xff");
-    if (has_prefix(file, SLICE("\xff\xfe\0\0")) || has_prefix(file, SLICE("\0\0\xfe\xff")))
+    if (slice_has_prefix(file, SLICE("\xff\xfe\0\0")) || slice_has_prefix(file, SLICE("\0\0\xfe\xff")))
         return "it is encoded as UTF-32; save it as UTF-8";
-    if (has_prefix(file, little) || looks_like_utf16(file, 1))
+    if (slice_has_prefix(file, little) || looks_like_utf16(file, 1))
         return decode_utf16(skip_prefix(file, little), false, out);
-    if (has_prefix(file, big) || looks_like_utf16(file, 0))
+    if (slice_has_prefix(file, big) || looks_like_utf16(file, 0))
         return decode_utf16(skip_prefix(file, big), true, out);
     config_text_append(out, skip_prefix(file, UTF8_BOM));
     return NULL;

@@ -95,11 +95,6 @@ bool config_is_from_variable(const struct config *config, struct slice name)
 
 /* ---- names that are wrong ---- */
 
-static size_t least(size_t a, size_t b)
-{
-    return a < b ? a : b;
-}
-
 /* Edit distance, in which two neighbours that are swapped count once. `a` has NAME_LEN_MAX bytes at most. */
 static size_t distance(struct slice a, struct slice b)
 {
@@ -111,9 +106,10 @@ static size_t distance(struct slice a, struct slice b)
                 line[i] = i + j;
                 continue;
             }
-            line[i] = least(least(line[i - 1], last[i]) + 1, last[i - 1] + (a.ptr[i - 1] != b.ptr[j - 1]));
+            line[i] =
+                min_u64(min_u64(line[i - 1], last[i]) + 1, last[i - 1] + (a.ptr[i - 1] != b.ptr[j - 1]));
             if (i > 1 && j > 1 && a.ptr[i - 1] == b.ptr[j - 2] && a.ptr[i - 2] == b.ptr[j - 1])
-                line[i] = least(line[i], before[i - 2] + 1);
+                line[i] = min_u64(line[i], before[i - 2] + 1);
         }
     }
     return lines[b.len % 3][a.len];

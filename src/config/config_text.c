@@ -166,22 +166,10 @@ void config_text_append_quoted(struct config_text *text, struct slice bytes)
     config_text_append(text, SLICE("\""));
 }
 
-static bool is_blank(char c)
-{
-    return c == ' ' || (c >= '\t' && c <= '\r');
-}
-
 /* Inside a bare word only these end it; \v and \f belong to it. */
 static bool ends_word(char c)
 {
     return c == ' ' || c == '\n' || c == '\r' || c == '\t' || c == 0;
-}
-
-static int hex_value(char c)
-{
-    if (c >= '0' && c <= '9') return c - '0';
-    c |= 0x20;
-    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
 }
 
 struct scan {
@@ -198,9 +186,9 @@ static bool scan_quoted(struct scan *scan, char quote)
         char c = *scan->at++;
         if (c == '\\' && quote == '\'') {
             if (left > 1 && *scan->at == '\'') c = *scan->at++;
-        } else if (c == '\\' && left > 3 && *scan->at == 'x' && hex_value(scan->at[1]) >= 0 &&
-                   hex_value(scan->at[2]) >= 0) {
-            c = (char)(hex_value(scan->at[1]) * 16 + hex_value(scan->at[2]));
+        } else if (c == '\\' && left > 3 && *scan->at == 'x' && ascii_hex_value(scan->at[1]) >= 0 &&
+                   ascii_hex_value(scan->at[2]) >= 0) {
+            c = (char)(ascii_hex_value(scan->at[1]) * 16 + ascii_hex_value(scan->at[2]));
             scan->at += 3;
         } else if (c == '\\' && left > 1) {
             c = *scan->at++;
@@ -212,7 +200,7 @@ static bool scan_quoted(struct scan *scan, char quote)
     }
     if (scan->at == scan->end) return false;
     scan->at++;
-    return scan->at == scan->end || is_blank(*scan->at);
+    return scan->at == scan->end || ascii_is_space(*scan->at);
 }
 
 /* One word from its first byte on. A quote may begin in the middle of a word and then ends it. */
@@ -250,7 +238,7 @@ bool config_words_split(struct slice line, struct config_words *words)
     if (words->no_memory) return false;
     struct scan scan = {line.ptr, line.ptr + line.len, words->storage};
     for (;;) {
-        while (scan.at < scan.end && (is_blank(*scan.at) || *scan.at == 0)) scan.at++;
+        while (scan.at < scan.end && (ascii_is_space(*scan.at) || *scan.at == 0)) scan.at++;
         if (scan.at == scan.end) return true;
         char *begin = scan.out;
         if (!scan_word(&scan)) {
@@ -283,7 +271,8 @@ void config_words_free(struct config_words *words)
 bool config_word_needs_quotes(struct slice word)
 {
     for (size_t i = 0; i < word.len; i++)
-        if (is_blank(word.ptr[i]) || !word.ptr[i] || word.ptr[i] == '"' || word.ptr[i] == '\'') return true;
+        if (ascii_is_space(word.ptr[i]) || !word.ptr[i] || word.ptr[i] == '"' || word.ptr[i] == '\'')
+            return true;
     return word.len == 0;
 }
 

@@ -43,11 +43,6 @@ struct spill_disk {
     char window[]; /* what was read last. It is allocated early, so that reading cannot fail */
 };
 
-static size_t at_most(uint64_t len, uint64_t limit)
-{
-    return len < limit ? len : limit;
-}
-
 static void free_blocks(struct spill_block *blocks, size_t count)
 {
     for (size_t i = 0; i < count; i++) buffer_free(&blocks[i].bytes);
@@ -130,7 +125,7 @@ bool spill_append(struct spill *spill, const void *bytes, size_t len)
         if ((count == spill->writing_count || is_full(&spill->blocks[count - 1])) && !add_block(spill))
             return false;
         struct buffer *last = &spill->blocks[spill->block_count - 1].bytes;
-        piece = at_most(len - done, SPILL_BLOCK_BYTES - buffer_len(last));
+        piece = min_u64(len - done, SPILL_BLOCK_BYTES - buffer_len(last));
         buffer_append(last, (const char *)bytes + done, piece);
         if (last->failed) return false;
         spill->bytes += piece;
@@ -241,7 +236,7 @@ static enum spill_result find(struct spill *spill, uint64_t offset, struct slice
     if (atomic_load(&disk->read.is_running)) return SPILL_WAITS;
     if (!disk->read.has_failed && offset - disk->read.offset >= disk->read.len) {
         disk->read.offset = offset;
-        disk->read.len = at_most(spill->file_bytes - offset, spill->window_bytes);
+        disk->read.len = min_u64(spill->file_bytes - offset, spill->window_bytes);
         if (may_block || !disk->file->read_cached(disk->file, offset, disk->window, disk->read.len)) {
             atomic_store(&disk->read.is_running, true);
             run(disk, &disk->read.job, may_block);
@@ -275,7 +270,7 @@ bool spill_read(struct spill *spill, uint64_t offset, void *bytes, size_t len)
     for (size_t done = 0, piece; done < len; done += piece) {
         struct slice found;
         if (!await_bytes(spill, offset + done, &found)) return false;
-        piece = at_most(found.len, len - done);
+        piece = min_u64(found.len, len - done);
         memcpy((char *)bytes + done, found.ptr, piece);
     }
     return true;
@@ -300,7 +295,7 @@ void spill_release(struct spill *spill, uint64_t offset, size_t len)
     for (uint64_t at = offset > spill->file_bytes ? offset : spill->file_bytes, piece; at < end;
          at += piece) {
         struct spill_block *block = find_block(spill, at);
-        piece = at_most(end - at, block->offset + buffer_len(&block->bytes) - at);
+        piece = min_u64(end - at, block->offset + buffer_len(&block->bytes) - at);
         block->released += piece;
         CHECK(piece && block->released <= buffer_len(&block->bytes));
         if (block->released < buffer_len(&block->bytes) || block < spill->blocks + spill->writing_count)

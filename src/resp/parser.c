@@ -75,23 +75,11 @@ void resp_args_free(struct resp_args *args)
 
 /* ---- words ---- */
 
-static bool is_blank(char c)
-{
-    return c == ' ' || (c >= '\t' && c <= '\r');
-}
-
-static int hex_value(char c)
-{
-    if (c >= '0' && c <= '9') return c - '0';
-    c |= 0x20;
-    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
-}
-
 /* One escape at p ('\\', with at least one byte behind it); puts its byte, returns the bytes taken. */
 static size_t unescape(const char *p, const char *end, char *byte)
 {
-    if (p[1] == 'x' && end - p >= 4 && hex_value(p[2]) >= 0 && hex_value(p[3]) >= 0) {
-        *byte = (char)(hex_value(p[2]) * 16 + hex_value(p[3]));
+    if (p[1] == 'x' && end - p >= 4 && ascii_hex_value(p[2]) >= 0 && ascii_hex_value(p[3]) >= 0) {
+        *byte = (char)(ascii_hex_value(p[2]) * 16 + ascii_hex_value(p[3]));
         return 4;
     }
     switch (p[1]) {
@@ -124,7 +112,7 @@ static char *unquote_word(const char **at, const char *end, char *out)
                 *out++ = *p++;
         } else if (*p == quote) {
             p++;
-            if (p < end && !is_blank(*p)) return NULL;
+            if (p < end && !ascii_is_space(*p)) return NULL;
             break;
         } else if (quote == '"' && *p == '\\' && end - p > 1) {
             p += unescape(p, end, out++);
@@ -152,7 +140,7 @@ int resp_split_words(const char *line, size_t len, struct resp_args *args)
         out = block->bytes;
     }
     for (;;) {
-        while (p < end && is_blank(*p)) p++;
+        while (p < end && ascii_is_space(*p)) p++;
         if (p == end) return RESP_COMMAND;
         struct slice word = {p, 0};
         if (out != NULL) {

@@ -16,14 +16,9 @@
 
 #define HAS_BYTES (1U << 31)
 
-static uint64_t smaller(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
 static uint32_t range_bytes(const struct slicer *slicer)
 {
-    return (uint32_t)smaller(slicer->slice_bytes / 2, HAS_BYTES / 8);
+    return (uint32_t)min_u64(slicer->slice_bytes / 2, HAS_BYTES / 8);
 }
 
 static bool insert_layer(struct slicer *slicer, struct sliced *key, struct bloom_record head,
@@ -62,7 +57,7 @@ static enum apply_result route_bytes(struct slicer *slicer, struct slicer_slice 
     for (size_t len; bytes.len; offset += len, bytes.ptr += len, bytes.len -= len) {
         struct slicer_slice *range = &ranges[offset / range_bytes(slicer)];
         const uint32_t at = (uint32_t)(offset % range_bytes(slicer));
-        len = smaller(bytes.len, range_bytes(slicer) - at);
+        len = min_u64(bytes.len, range_bytes(slicer) - at);
         const uint32_t words[] = {HAS_BYTES + at, (uint32_t)len};
         if (!buffer_room(&range->unwritten, sizeof words + len)) return APPLY_NO_MEMORY;
         buffer_append(&range->unwritten, words, sizeof words);
@@ -145,7 +140,7 @@ static void write_ranges(const struct bloom_source *source, const struct bloom_l
     uint8_t *bitmap = malloc(each);
     if (!bitmap) rdb_output_check(slicer->output, -ENOMEM);
     for (size_t i = 0; bitmap && i < ranges->slice_count && !rdb_output_error(slicer->output); i++) {
-        const size_t len = smaller(each, layer->shape.bytes - i * each);
+        const size_t len = min_u64(each, layer->shape.bytes - i * each);
         memset(bitmap, 0, len);
         slicer_read(slicer, &ranges->slices[i], set_bits, bitmap);
         rdb_write_bytes(w, bitmap, len);

@@ -31,14 +31,9 @@ void refusal_write(struct slice hello, struct buffer *out)
     link_message_end(out, begun);
 }
 
-static bool begins_with(struct slice reason, struct slice start)
-{
-    return reason.len >= start.len && slice_equal((struct slice){reason.ptr, start.len}, start);
-}
-
 /* A refusal has no field for its sender's version. Releases up to 0.3.0 do not name it in the text either. */
 bool refusal_is_of_old_release(struct slice reason)
 {
-    return begins_with(reason, SLICE("it runs a version ")) ||
-           begins_with(reason, SLICE("it runs weft 0.4."));
+    return slice_has_prefix(reason, SLICE("it runs a version ")) ||
+           slice_has_prefix(reason, SLICE("it runs weft 0.4."));
 }

@@ -149,11 +149,6 @@ static uint64_t next_time(const struct setting *old, int64_t now_ms)
 
 /* ---- users ---- */
 
-static int compare_slices(const void *a, const void *b)
-{
-    return slice_compare(*(const struct slice *)a, *(const struct slice *)b);
-}
-
 /* Its rules without the credentials, and those as a list in which each count is 1. False: no memory. */
 static bool take_apart(const struct acl_user *user, struct buffer *rules, struct buffer *credentials)
 {
@@ -161,7 +156,7 @@ static bool take_apart(const struct acl_user *user, struct buffer *rules, struct
     struct acl_user *copy = acl_user_copy(user);
     if (!copy) return false;
     qsort(copy->passwords.items ? copy->passwords.items : &copy->name, copy->passwords.count,
-          sizeof(struct slice), compare_slices);
+          sizeof(struct slice), slice_compare_at);
     for (uint32_t i = 0; i < copy->passwords.count; i++) {
         write_varint(credentials, 1 + SHA256_HEX_LEN);
         write_byte(credentials, '#');

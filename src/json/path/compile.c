@@ -67,15 +67,10 @@ static inline void *allocate(struct compiler *c, size_t bytes)
 
 /* ---- tokens ---- */
 
-static bool is_digit(char byte)
-{
-    return byte >= '0' && byte <= '9';
-}
-
 static bool is_name_byte(char byte)
 {
     const bool is_letter = ((byte | 32) >= 'a' && (byte | 32) <= 'z') || (uint8_t)byte >= 0x80;
-    return is_letter || is_digit(byte) || (byte && strchr("_-+#$%/:^`~", byte));
+    return is_letter || ascii_is_digit(byte) || (byte && strchr("_-+#$%/:^`~", byte));
 }
 
 /* Skips white space. */
@@ -99,9 +94,10 @@ static bool consume_integer(struct compiler *c, int64_t *value)
 {
     const bool is_negative = peek(c) == '-';
     const char *at = c->at + is_negative;
-    if (at == c->end || !is_digit(*at)) return false;
+    if (at == c->end || !ascii_is_digit(*at)) return false;
     int64_t size = *at++ - '0';
-    for (; size && at < c->end && is_digit(*at); at++) size = size < FAR_INDEX ? size * 10 + *at - '0' : size;
+    for (; size && at < c->end && ascii_is_digit(*at); at++)
+        size = size < FAR_INDEX ? size * 10 + *at - '0' : size;
     *value = is_negative ? -size : size;
     c->at = at;
     return true;

@@ -117,18 +117,14 @@ uint32_t path_count(struct path_run *run, struct json_node container)
     return behind.index;
 }
 
-static int64_t clamp(int64_t value, int64_t least, int64_t most)
-{
-    return value < least ? least : value > most ? most : value;
-}
-
 static bool find_element(struct path_run *run, struct json_node array, int64_t index,
                          struct json_child *child)
 {
     if (json_node_kind(array) != JSON_ARRAY) return false;
     if (run->path->is_of_valkey && index < -(int64_t)path_count(run, array)) return false;
     /* In RedisJSON an index before the start means the first element. */
-    const uint32_t at = (uint32_t)clamp(index < 0 ? index + path_count(run, array) : index, 0, UINT32_MAX);
+    const uint32_t at =
+        (uint32_t)clamp_i64(index < 0 ? index + path_count(run, array) : index, 0, UINT32_MAX);
     if (!array.group) return scan(run, array, SLICE(""), at, child);
     return path_spend(run, SEEK_WORK) && json_node_child(array, at, child);
 }
@@ -168,8 +164,8 @@ static __attribute__((noinline)) bool walk_slice(const struct walk *walk, const 
 {
     if (json_node_kind(array) != JSON_ARRAY) return true;
     const int64_t count = path_count(walk->run, array), least = slice->stride < 0 ? -1 : 0;
-    const int64_t start = clamp(slice->start + (slice->start < 0 ? count : 0), least, least + count);
-    const int64_t end = clamp(slice->end + (slice->end < 0 ? count : 0), least, least + count);
+    const int64_t start = clamp_i64(slice->start + (slice->start < 0 ? count : 0), least, least + count);
+    const int64_t end = clamp_i64(slice->end + (slice->end < 0 ? count : 0), least, least + count);
     struct json_child child;
     if (slice->stride < 0) {
         for (int64_t at = start; at > end; at += slice->stride)

@@ -59,11 +59,6 @@ static struct expression *add_constant(struct expression_parser *parser, struct 
     return add_node(parser, (struct expression){.kind = EXPRESSION_CONSTANT, .constant = value});
 }
 
-static bool is_digit(char c)
-{
-    return c >= '0' && c <= '9';
-}
-
 static bool is_in_name(char c)
 {
     return character_is_in_word(c) || c == '.';
@@ -76,7 +71,7 @@ static bool is_punctuation(char c)
 
 static void skip_spaces(struct expression_parser *parser)
 {
-    while (parser->at < parser->end && character_is_space(*parser->at)) parser->at++;
+    while (parser->at < parser->end && ascii_is_space(*parser->at)) parser->at++;
 }
 
 static bool take(struct expression_parser *parser, const char *symbol)
@@ -200,7 +195,7 @@ static struct expression *parse_operand(struct expression_parser *parser)
     if (take(parser, "$")) return parse_parameter(parser);
     if (take(parser, "'")) return parse_string(parser, "'");
     if (take(parser, "\"")) return parse_string(parser, "\"");
-    if (parser->at < parser->end && (is_digit(*parser->at) || *parser->at == '.'))
+    if (parser->at < parser->end && (ascii_is_digit(*parser->at) || *parser->at == '.'))
         return parse_number(parser);
     return parse_word(parser);
 }

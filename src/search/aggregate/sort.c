@@ -5,11 +5,6 @@
 
 #define UNICODE_END 0x110000
 
-static uint64_t smaller(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
 /* A byte that is not UTF-8 comes after all characters. */
 static int32_t take_lower(struct slice *text)
 {
@@ -55,9 +50,9 @@ static bool comes_before(const struct row_sort *sort, const struct pages *table,
 static bool merge_some(struct row_sort *sort, const struct pages *table, const struct pages *from,
                        struct pages *to, struct aggregate_run *run)
 {
-    const uint64_t middle = smaller(sort->start + sort->width, from->count);
-    const uint64_t end = smaller(middle + sort->width, from->count);
-    while (sort->left + sort->right < smaller(end - sort->start, sort->wanted)) {
+    const uint64_t middle = min_u64(sort->start + sort->width, from->count);
+    const uint64_t end = min_u64(middle + sort->width, from->count);
+    while (sort->left + sort->right < min_u64(end - sort->start, sort->wanted)) {
         if (!run_may_continue(run)) return false;
         const uint32_t left = sort->start + sort->left, right = middle + sort->right,
                        out = left + sort->right;

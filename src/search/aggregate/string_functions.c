@@ -46,7 +46,7 @@ static struct search_value call_startswith(const struct function_call *call)
 {
     if (!are_strings(call)) return value_null();
     const struct slice text = call->values[0].string, prefix = call->values[1].string;
-    return value_of_number(text.len >= prefix.len && memcmp(text.ptr, prefix.ptr, prefix.len) == 0);
+    return value_of_number(slice_has_prefix(text, prefix));
 }
 
 static uint32_t extend_match(struct slice part, const uint32_t *borders, uint32_t matched, char c)

@@ -24,7 +24,7 @@ bool parser_fail(struct parser *parser, const char *cause)
 
 void parser_skip_spaces(struct parser *parser)
 {
-    while (parser->at < parser->end && character_is_space(*parser->at)) parser->at++;
+    while (parser->at < parser->end && ascii_is_space(*parser->at)) parser->at++;
 }
 
 static bool has_meaning(const struct parser *parser)
@@ -102,8 +102,7 @@ struct slice parser_argument(struct parser *parser)
 {
     parser_skip_spaces(parser);
     const char *start = parser->at;
-    while (parser->at < parser->end && !character_is_space(*parser->at) &&
-           !is_one_of(*parser->at, ",;|()[]{}"))
+    while (parser->at < parser->end && !ascii_is_space(*parser->at) && !is_one_of(*parser->at, ",;|()[]{}"))
         parser->at += *parser->at == '\\' && parser->end - parser->at > 1 ? 2 : 1;
     return parser_since(parser, start);
 }

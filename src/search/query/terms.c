@@ -212,7 +212,7 @@ static struct spelling read_bare_tag(struct parser *parser)
         const char byte = *parser->at++;
         if (byte == '\\' && parser->at < parser->end) parser->at++;
         if (byte == '*') spelling.has_stars_inside = true;
-        if (!character_is_space(byte)) spelling.text = parser_since(parser, spelling.text.ptr);
+        if (!ascii_is_space(byte)) spelling.text = parser_since(parser, spelling.text.ptr);
     }
     return spelling;
 }

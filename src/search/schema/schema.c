@@ -166,11 +166,6 @@ static bool parse_fields(struct schema *schema, struct search_args *args, struct
 
 /* ---- the index's options ---- */
 
-static int compare_words(const void *a, const void *b)
-{
-    return slice_compare(*(const struct slice *)a, *(const struct slice *)b);
-}
-
 static bool parse_stop_words(struct schema *schema, struct search_args *args, struct search_arena *arena)
 {
     struct search_args list;
@@ -185,7 +180,7 @@ static bool parse_stop_words(struct schema *schema, struct search_args *args, st
     }
     buffer_free(&scratch);
     if (!works) return search_lack_memory(args->error);
-    qsort(words, count, sizeof *words, compare_words);
+    qsort(words, count, sizeof *words, slice_compare_at);
     schema->stop_words = (struct text_stop_words){words, count};
     schema->has_own_stop_words = true;
     return true;
@@ -250,7 +245,7 @@ bool schema_covers(const struct schema *schema, struct slice key)
 {
     for (size_t i = 0; i < schema->prefix_count; i++) {
         const struct slice prefix = schema->prefixes[i];
-        if (key.len >= prefix.len && memcmp(key.ptr, prefix.ptr, prefix.len) == 0) return true;
+        if (slice_has_prefix(key, prefix)) return true;
     }
     return false;
 }

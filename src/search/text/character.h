@@ -7,11 +7,6 @@
 #include "base/check.h"
 #include "base/slice.h"
 
-static inline bool character_is_space(char byte)
-{
-    return byte == ' ' || (byte >= '\t' && byte <= '\r');
-}
-
 /* As in Redis, only ASCII separates words. */
 static inline bool character_is_in_word(char byte)
 {

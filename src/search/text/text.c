@@ -56,8 +56,8 @@ bool text_next_tag(struct slice *rest, char separator, struct slice *tag)
     const char *found = separator ? memchr(at, separator, rest->len) : NULL;
     *rest = found ? (struct slice){found + 1, (size_t)(end - found - 1)} : (struct slice){0};
     if (found) end = found;
-    while (at < end && character_is_space(*at)) at++;
-    while (at < end && character_is_space(end[-1])) end--;
+    while (at < end && ascii_is_space(*at)) at++;
+    while (at < end && ascii_is_space(end[-1])) end--;
     *tag = (struct slice){at, (size_t)(end - at)};
     return true;
 }
