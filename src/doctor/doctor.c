@@ -87,6 +87,7 @@ static const struct {
     [DOCTOR_NO_HOLDER] = {"no-holder", doctor_no_holder},
     [DOCTOR_NO_HOME] = {"no-home", doctor_no_home},
     [DOCTOR_SLOW_DISK] = {"slow-disk", doctor_slow_disk},
+    [DOCTOR_LOST_DELETIONS] = {"lost-deletions", doctor_lost_deletions},
     [DOCTOR_DIVERGENCE] = {"divergence", doctor_divergence},
     [DOCTOR_CLOCK_JUMP] = {"clock-jump", doctor_clock_jump},
     [DOCTOR_CLOCK_SKEW] = {"clock-skew", doctor_clock_skew},

@@ -74,6 +74,7 @@ enum doctor_figure {
     FIGURE_CUT_OFF,
     FIGURE_FAR_BEHIND,
     FIGURE_SILENT_MEMBERS,
+    FIGURE_QUEUE_LOSSES,
     FIGURE_DUPLICATE_ID,
     FIGURE_ORIGINS,
     FIGURE_UNSERVED, /* partitions without a reachable holder */
@@ -235,6 +236,7 @@ enum doctor_cause {
     DOCTOR_NO_HOLDER,
     DOCTOR_NO_HOME,
     DOCTOR_SLOW_DISK,
+    DOCTOR_LOST_DELETIONS,
     DOCTOR_DIVERGENCE,
     DOCTOR_CLOCK_JUMP,
     DOCTOR_CLOCK_SKEW,

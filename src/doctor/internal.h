@@ -56,7 +56,7 @@ doctor_rule doctor_archive_access, doctor_archive_unfenced; /* bucket.c */
 doctor_rule doctor_memory_growth, doctor_unacked_entries;   /* growth.c */
 doctor_rule doctor_split_cluster;
 doctor_rule doctor_duplicate_id, doctor_origin_limit, doctor_cut_off, doctor_dead_member, doctor_missing_keys,
-    doctor_no_holder, doctor_silent_member, doctor_far_behind, doctor_link_tls,
+    doctor_no_holder, doctor_silent_member, doctor_far_behind, doctor_link_tls, doctor_lost_deletions,
     doctor_settings_drift;                                                          /* members.c */
 doctor_rule doctor_needs_home, doctor_no_home, doctor_few_voters, doctor_home_loss; /* home.c */
 

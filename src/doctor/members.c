@@ -86,8 +86,8 @@ void doctor_dead_member(const struct doctor_case *c, struct doctor_finding *f)
         doctor_say(f, " Commands fail on %u partition%s without a reachable holder.", c->unserved_partitions,
                    doctor_plural(c->unserved_partitions));
     f->advice =
-        "The other nodes keep changes and metadata for it. Start it again, or, if it is gone for good, "
-        "run CLUSTER FORGET with its ID on any member.";
+        "The other nodes keep changes for it in memory, and deletions in `dir`. Start it again, or, if it is "
+        "gone for good, run CLUSTER FORGET with its ID on any member.";
     if (c->has_factor)
         f->advice =
             "Other nodes copy its partitions after cluster-grace-ms, and need memory for them. Start it "
@@ -149,8 +149,20 @@ void doctor_silent_member(const struct doctor_case *c, struct doctor_finding *f)
     else
         doctor_say(f, "%s member%s.", COUNT(count), doctor_plural(count));
     f->advice =
-        "The nodes will still converge, but an older SET there may outlive a DEL here. Bring the member "
-        "back, remove it with CLUSTER FORGET, or raise cluster-backlog-size.";
+        "The nodes will still converge, but if both sides edit one string, the older edits may be lost. "
+        "Bring the member back, remove it with CLUSTER FORGET, or raise cluster-backlog-size.";
+}
+
+void doctor_lost_deletions(const struct doctor_case *c, struct doctor_finding *f)
+{
+    const struct sign sign = {.grade = grade_flag, .figure = FIGURE_QUEUE_LOSSES, .lasts_s = 60};
+    struct episode e;
+    if (!doctor_find(c, &sign, &e, f)) return;
+    doctor_say(f, "This node dropped deletions that a member has not seen, because the disk of `dir` had too "
+                  "little room or failed. Keys that were written earlier on that member may come back.");
+    f->advice =
+        "Free space on that disk: the deletions may use only half of what is free. To keep those keys "
+        "deleted, empty the member's `dir` before it returns, which also discards its other writes.";
 }
 
 static enum doctor_severity grade_origins(const struct doctor_case *c, size_t second, const struct sign *sign)

@@ -1,6 +1,7 @@
 #!/usr/bin/python3
 """What a member has missed is kept for it, however long it is away (src/crdt/partition/queue/)."""
 import os
+import resource
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
@@ -62,6 +63,19 @@ def a_deletion_beats_an_older_write_after_an_overflow_and_a_restart(t):
             cluster.nodes[1].restart()
             heal(cluster)
             equal([values(cluster, node) for node in (1, 2)], [{None}] * 2)
+
+
+@suite.test
+def doctor_reports_deletions_that_could_not_be_kept(t):
+    with Cluster(t, 2, [*SMALL, '--save', '']) as cluster:
+        split(cluster)
+        server = cluster.nodes[1]
+        resource.prlimit(server.pid, resource.RLIMIT_FSIZE, (4096, resource.RLIM_INFINITY))
+        for turn in range(10):
+            cluster.call(1, 'EVAL', CHURN, 0, 'other:%0100d:' % turn)
+        wait_until(lambda: number(cluster, 1, 'queue_losses'), 30, 'a file cannot be written')
+        resource.prlimit(server.pid, resource.RLIMIT_FSIZE, (resource.RLIM_INFINITY,) * 2)
+        wait_until(lambda: b'lost-deletions' in cluster.call(1, 'DOCTOR'), 30, 'DOCTOR reports it', 0.1)
 
 
 @suite.test

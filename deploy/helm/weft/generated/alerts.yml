@@ -194,6 +194,14 @@ groups:
         annotations:
           summary: "CRDT metadata has outgrown the backlog limit, so compaction leaves out a member."
           runbook: "docs/operate/runbook.md#weftsilentmember"
+      - alert: WeftDeletionsLost
+        expr: "increase(weft_cluster_queue_losses_total[1h]) > 0"
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Deletions that a member has not seen were dropped, because the disk was too full or failed."
+          runbook: "docs/operate/runbook.md#weftdeletionslost"
       - alert: WeftDuplicateNodeId
         expr: "weft_cluster_duplicate_id == 1"
         for: 1m
