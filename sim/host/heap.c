@@ -99,7 +99,7 @@ void __wrap_free(void *block)
     __real_free(head ? (void *)head : block);
 }
 
-/* All nodes share the simulator's heap, so none may tune it, or see what that costs. */
+/* All nodes share the simulator's heap, so their calls to trim or tune it do nothing. */
 int __wrap_malloc_trim(size_t pad);
 int __wrap_mallopt(int parameter, int value);
 

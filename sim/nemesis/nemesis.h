@@ -39,7 +39,7 @@ struct nemesis {
     int64_t noise_until_us; /* of the random faults of networks, disks and clocks */
     int64_t changed_us;     /* an operator's last change, or the last end of a process */
     struct {
-        struct app apps[2]; /* the second fills the next node of a full cache too */
+        struct app apps[2]; /* in a full cache, the second one fills the next node */
         struct process *process;
         int64_t next_us, every_us, until_us;
         int count;

@@ -563,7 +563,7 @@ static void apply_loss(const struct folding *f, write_ref late, uint64_t limit)
     }
 }
 
-/* Without its files, a queue no longer has the deletions and TTLs that late writes should have lost to. */
+/* A queue that drops its files loses the deletions and TTLs that should have beaten late writes. */
 static void apply_lost_queue(const struct folding *f)
 {
     for (size_t i = f->first; i < f->count && f->all[i]->made_us <= f->clock->lost_queue_us; i++)

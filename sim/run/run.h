@@ -94,9 +94,9 @@ struct process {
     struct model *model;
     bool up, has_served;
     uint32_t life;       /* grows with each start */
-    bool has_kept_gap;     /* as a store, in any life */
-    uint64_t queue_losses; /* of this life, as last seen */
-    int64_t lost_queue_us; /* when they last grew */
+    bool has_kept_gap;     /* as a store, since any of its starts */
+    uint64_t queue_losses; /* since its start, as last read */
+    int64_t lost_queue_us; /* when queue_losses last increased */
     uint32_t wiped_life; /* what it had on its disk up to this one is gone */
     bool running[RUN_ACTORS_MAX];
     int shards_end; /* none from here on has run in this life */

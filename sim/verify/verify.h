@@ -4,14 +4,14 @@
 
 #include "crdt/partition/crdt.h"
 
-/* Does everything in the partition hold together, and are its counts right? False: `complaint` says what is
- * wrong. Inside a table or a value a CHECK fails instead. */
+/* Checks the partition's structure and counts. On failure it returns false and describes the fault in
+ * `complaint`. A fault inside a table or a value fails a CHECK instead. */
 bool partition_verify(const struct partition *partition, char *complaint, size_t size);
-/* Do the values, their metadata and the side table agree? False: `complaint`. */
+/* Likewise checks that the values, their metadata and the side table agree. */
 bool crdt_verify(struct crdt *crdt, char *complaint, size_t size);
-/* Has the stream a delivery that lost to a concurrent acknowledgement? */
+/* Whether the stream has a delivery that lost to a concurrent acknowledgement. */
 bool crdt_has_hidden_delivery(struct crdt *crdt, uint8_t db, struct slice key);
-/* Has the stream groups, and an index of their exposed cells (crdt/partition/stream/group.c)? */
+/* Whether the stream has groups, and an index of their exposed cells (crdt/partition/stream/group.c). */
 bool crdt_has_exposed_dots(struct crdt *crdt, uint8_t db, struct slice key);
 
 #endif

@@ -89,7 +89,7 @@ struct bloom_layer *bloom_open_layer(const struct entry *entry, bool obeys)
     return imported && bloom_room_in(entry, obeys, imported) ? imported : NULL;
 }
 
-/* Had it items when its generation began, as after an import, RESTORE or RENAME? */
+/* Whether the layer already had items when its generation began, as after an import, RESTORE or RENAME. */
 static bool is_inherited(const struct entry *entry, const struct bloom_layer *layer)
 {
     struct bloom_summary summary;
@@ -97,8 +97,8 @@ static bool is_inherited(const struct entry *entry, const struct bloom_layer *la
     return summary.base > 0;
 }
 
-/* A new generation inherits the chains of the last, and its writers begin new ones. These are stricter than
- * all inherited layers, or each RENAME would raise the filter's error rate by as much again. */
+/* A new generation inherits the previous chains, and its writers begin new ones. These get a lower error rate
+ * than all inherited layers, or each RENAME would add as much to the filter's error rate again. */
 static bool begin_chain(const struct entry *entry, struct bloom_layer *next)
 {
     const struct value *filter = &entry->value;

@@ -19,7 +19,7 @@
 
 #define BLOOM_SCALED_LAYERS_MAX 1024U
 
-/* It hashes like the last layer. NULL: this node has to begin a chain. */
+/* Returns the layer to add to, which hashes like the last one, or NULL if this node must begin a chain. */
 struct bloom_layer *bloom_open_layer(const struct entry *entry, bool obeys);
 uint64_t bloom_room_in(const struct entry *entry, bool obeys, const struct bloom_layer *open); /* in items */
 /* The layer behind that one, with its shape, generation and ID, and its index. False: there can be none. */

@@ -73,7 +73,7 @@ static struct growth growth_for(const struct command_context *ctx, const struct 
     return growth;
 }
 
-/* A layer takes its memory later, so it gets nothing of the headroom. */
+/* A layer's pages are touched only later, so it must not use the headroom above maxmemory. */
 static bool may_grow(const struct command_context *ctx, uint64_t bytes, uint64_t value_bytes)
 {
     const int64_t free_bytes =

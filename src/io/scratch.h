@@ -20,7 +20,7 @@ struct io_scratch {
     bool (*read_cached)(struct io_scratch *file, uint64_t offset, void *bytes, size_t len);
     /* Has a helper thread run the job, after those that were begun earlier. */
     void (*begin)(struct io_scratch_job *job);
-    uint64_t leaves_bytes; /* an append fails with ENOSPC unless so much of the disk stays free */
+    uint64_t leaves_bytes; /* an append fails with ENOSPC if it would leave less disk free */
     int error;             /* of the last append that has failed: -errno */
 };
 

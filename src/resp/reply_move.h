@@ -1,4 +1,4 @@
-/* Large replies that hold no more memory than they must. */
+/* Helpers that limit the memory of large replies. */
 #ifndef WEFT_RESP_REPLY_MOVE_H
 #define WEFT_RESP_REPLY_MOVE_H
 
@@ -7,7 +7,7 @@
 #include "io/heap.h"
 #include "resp/reply.h"
 
-/* The bytes are never in memory twice. They are malloc'ed, and afterwards good only for free(). */
+/* Moves malloc'ed bytes into the reply without holding them twice. Afterwards they may only be freed. */
 static inline void reply_bulk_moved(struct reply *reply, const char *bytes, size_t len)
 {
     reply_header(reply, '$', len);
@@ -17,7 +17,7 @@ static inline void reply_bulk_moved(struct reply *reply, const char *bytes, size
     REPLY_RAW_LITERAL(reply, "\r\n");
 }
 
-/* reply_truncate() that also frees a large rest of the buffer, for which keys would be evicted. */
+/* Like reply_truncate(), but also frees large spare capacity, which would otherwise cause evictions. */
 static inline void reply_take_back(struct reply *reply, size_t len)
 {
     reply_truncate(reply, len);

@@ -221,15 +221,15 @@ static void reuse(struct membership *m, uint64_t origin)
     m->generation++;
 }
 
-/* For a node that the table lacks. Any entry that the node has written itself is greater. */
+/* A placeholder for a node without an entry. Any entry that the node writes itself supersedes it. */
 static struct member_entry make_stub(const struct membership *m, unsigned node, uint8_t flags)
 {
     return (struct member_entry){
         .version = 1, .origin = origin_id(0, node), .flags = flags, .factor = m->options.factor};
 }
 
-/* After a restore, a node without an entry may be about to dial, however late. Only CLUSTER FORGET ends the
- * wait, now or before the restore. The table then says so, since peers that copy the data would wait too. */
+/* After a restore, a node without an entry may still connect at any time. Only CLUSTER FORGET, before or
+ * after the restore, ends the wait. The table records that, or peers that copy the data would wait too. */
 static void presume_members(struct membership *m)
 {
     struct membership_status *status = &m->status;

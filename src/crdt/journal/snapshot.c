@@ -91,7 +91,7 @@ static bool scan_some(struct journal_snapshot *snapshot, uint64_t bytes)
     return snapshot->is_scanned;
 }
 
-/* With about `bytes` of the queue, and all that was queued since the last step. True: no record is left. */
+/* Adds about `bytes` of queue records, plus any growth since the last step. Returns true when done. */
 static bool write_state(struct journal_snapshot *snapshot, uint64_t bytes)
 {
     struct queue_cursor *cursor = &snapshot->queued;

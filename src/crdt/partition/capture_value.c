@@ -126,7 +126,7 @@ bool capture_may_continue(const struct open_key *k, uint64_t run, uint64_t dot)
 {
     const struct crdt *crdt = k->crdt;
     unsigned self = dot_node(crdt->origins, crdt->node->self);
-    /* A gap may hide a later total of the run, if that was evicted. */
+    /* The gap may hide a later, evicted total of this run, so begin a new run. */
     if (k->note.is_behind && vector_covers(&crdt->missing.all, dot)) return MUTANT(run_goes_on_in_gap);
     if (dot_alias(dot) == crdt->self) return true;
     if (dot_node(crdt->origins, run) != self || atomic_load(&crdt->node->has_new_member_table)) return false;

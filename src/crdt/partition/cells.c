@@ -265,7 +265,7 @@ bool cells_has_other_types(const struct open_key *k, enum item_type type)
     return false;
 }
 
-/* A counter's reset stays for a while. A collection that follows it is not walked for each change. */
+/* A counter's reset lingers, but must not make each change scan the collection that replaced it. */
 enum cells_which cells_concerned(const struct open_key *k, bool is_whole, enum item_type type)
 {
     bool is_only_string = !is_whole && type != ITEM_STRING && key_shows(k, type);

@@ -288,7 +288,7 @@ static bool needs_all_cells(const struct open_key *k, const struct change *chang
     return !is_one_string && key_has_entries(k);
 }
 
-/* Whether an eviction of the key would find the change's dot in it. */
+/* Whether the change's dot stays in the key, where an eviction would find it. */
 static bool leaves_its_dot(const struct change *change)
 {
     if (cell_type_of(change->type)->removes_silently || change->scope == CHANGE_RANGE) return false;
@@ -302,7 +302,7 @@ void change_join(struct open_key *k, const struct vector *known, const struct ch
     struct joining joining = {.k = k, .known = known, .their_seen = their_seen, .change = change};
     struct named_cell named;
     expiry_join(k->crdt->origins, &k->expiry, change->expiry);
-    /* A copy closes a gap only if it has the changes since, too. */
+    /* While the key has a gap, queue every change: only a copy that has seen them all may close it. */
     if ((!leaves_its_dot(change) && !MUTANT(removal_is_not_queued)) || k->note.is_behind)
         queue_note(k, change->dot);
     enum cells_which edited = needs_all_cells(k, change)

@@ -131,7 +131,7 @@ bool durable_is_small(const struct open_key *k)
 void durable_log_compaction(const struct open_key *k)
 {
     struct crdt *crdt = k->crdt;
-    /* With evictions, 0.5.0 would lose what the key's note says of them. */
+    /* Skip it after evictions: 0.5.0 would lose the eviction state in the key's note. */
     if (crdt->is_replaying || evicted_any(&crdt->missing, k->key.db) || !durable_is_small(k)) return;
     struct buffer key = {0};
     crdt_export_key(crdt, k->key.db, k->key.name, &key);
@@ -391,7 +391,7 @@ static bool restore_state(struct crdt *crdt, struct reader *reader)
     vector_copy(&crdt->seen, &crdt->their_seen);
     crdt->has_context = false;
     vector_copy(&crdt->missing.all, &crdt->their_missing.all);
-    /* This node may have moved other records to its files than the writer, or given them up. */
+    /* The replay may have moved other records to files than the WAL's writer did, or dropped them. */
     vector_merge(&crdt->missing.settled, &crdt->their_missing.settled);
     vector_intersect(&crdt->missing.settled, &crdt->missing.all);
     vector_add_all(&crdt->queue.floor, summary.floor);

@@ -2,8 +2,8 @@
  * cluster in which no node evicts never comes here.
  *
  * - The partition keeps a vector that covers all that is missing. The queue (queue/queue.h) has each key's
- *   share until that is stable, so that a recent eviction keeps no other key out. An absent key that these
- *   may cover says nothing in a join.
+ *   dots until they are stable, so that a recent eviction does not block other keys. In a join, a key that
+ *   may have been evicted removes nothing by its absence.
  * - A change to a part of such a key is missed. A copy, or a write of the whole key, makes it whole again if
  *   it had seen the queue's floor and the key's record.
  * - Otherwise the key has a *gap*, and a node whose policy may evict it does so. On other nodes it is
@@ -172,7 +172,7 @@ void evicted_settle(struct open_key *k, const struct vector *known, bool keeps_g
     if (MUTANT(copy_closes_any_gap)) k->note.is_behind = false;
     if (!k->note.is_behind) return;
     vector_copy(&crdt->key_behind, known);
-    /* The WAL names what was evicted. */
+    /* A replay evicts only the keys that the WAL lists. */
     if (evicted_is_allowed(k) && !crdt->is_replaying) evicted_drop_key(k);
 }
 

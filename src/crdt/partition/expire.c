@@ -130,8 +130,8 @@ static bool find_old_entry(void *context, enum item_type type, struct slice name
     return false;
 }
 
-/* A member that is away can have extended the TTL of what was written up to this time; INT64_MIN: none can.
- * Its last report here says nothing of that: a quiet partition gets none, and a link may have worked in one
+/* Returns the latest time of a write whose TTL an absent member may have extended, or INT64_MIN if none. The
+ * member's last report is no guide: a quiet partition gets no reports, and a link may have worked in one
  * direction since. */
 static int64_t find_contact_ms(const struct crdt *crdt, struct expiry expiry)
 {
@@ -167,7 +167,7 @@ bool expire_is_final(struct open_key *k)
     return !search.is_found;
 }
 
-/* A write that some member lacks goes on beating the older writes that it may have. */
+/* A freed write that some member has not seen must still beat the older writes of that member. */
 static bool free_entries(struct open_key *k, enum item_type type, struct cell *cell,
                          const struct stability *stability)
 {

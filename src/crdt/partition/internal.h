@@ -39,7 +39,7 @@
 /* What a partition lacks through the eviction of any node. See evicted.c. */
 struct missing {
     struct vector all;     /* covers every entry that is missing */
-    struct vector settled; /* the same without those that the queue's index has */
+    struct vector settled; /* likewise, except for entries whose records are in memory */
     struct bitmap256 dbs;  /* in which anything is missing */
     bool is_any_key;       /* else only keys with a TTL, under a volatile-* policy, */
     bool has_persisted;    /* ... and with this, keys whose TTL was removed after their eviction */
@@ -93,7 +93,7 @@ struct logged_passes {
     uint64_t span_start;   /* that number at the last record of a pass */
     struct buffer record;  /* of the pass under way; empty: it gets none */
     uint64_t side_bytes;   /* when that pass began */
-    int64_t stable_ms;     /* the same: the clock of `stability` */
+    int64_t stable_ms;     /* the clock of `stability` when that pass began */
     int64_t expired_ms;    /* of the last record, also in a replay */
     int64_t everywhere_ms; /* when that was determined */
 };
@@ -357,7 +357,7 @@ void named_cell_write(enum item_type type, struct slice name, const struct cell 
 bool named_cell_next(struct reader *reader, struct named_cell *named);
 void cell_decode(struct cell *cell, struct slice bytes, const struct cell_shown *shown);
 
-/* Decodes each into `at.cell`, while the condition holds. The body must not leave the loop. */
+/* Decodes each named cell into `at.cell` while the condition holds. The body must not leave the loop. */
 #define FOR_NAMED_CELLS(at, crdt, bytes, condition)                                                          \
     for (struct named_walk at = {.reader = reader_of(bytes)}; (condition) && named_walk_next(crdt, &(at));   \
          cell_free(&(at).cell))
@@ -414,7 +414,7 @@ void durable_log(struct crdt *crdt, enum dotted_op op, struct slice head, struct
 void durable_log_peer_change(struct crdt *crdt); /* crdt->unlogged, before `seen` covers it */
 void durable_log_eviction(const struct open_key *k);
 bool durable_is_small(const struct open_key *k);       /* it shows a short string, or nothing */
-void durable_log_compaction(const struct open_key *k); /* after key_close(), if that says enough */
+void durable_log_compaction(const struct open_key *k); /* after key_close(); only for small keys */
 bool durable_replay_compaction(struct crdt *crdt, struct slice key);
 const struct vector *durable_replayed_vector(struct crdt *crdt); /* with the repair under way; crdt->known */
 struct replaying {
@@ -436,7 +436,7 @@ void durable_log_remark(struct crdt *crdt, enum remark remark, uint8_t db, struc
 /* False: no memory. */
 bool durable_log_vector(struct crdt *crdt, enum remark remark, const struct vector *vector);
 void durable_log_lost_db(struct crdt *crdt, uint8_t db);
-void durable_log_miss(const struct open_key *k);    /* one that has no dot */
+void durable_log_miss(const struct open_key *k);    /* a missed write that has no dot */
 void durable_log_failure(const struct open_key *k); /* it is given up for lack of memory */
 
 /* ---- side.c ---- */
@@ -755,8 +755,8 @@ void evicted_note_all(struct crdt *crdt,
                       uint8_t db); /* anything that was seen or is coming in may be missing */
 /* The vector up to which the key is known here. */
 const struct vector *evicted_key_vector(const struct open_key *k);
-/* After a join of a key that was not whole: it has all changes up to `known`. A cache evicts it if that
- * leaves a gap. `keeps_gap`: it had one, and has been joined with nothing whole. */
+/* Call it after joining a key that was not whole, and now has all changes up to `known`. A cache evicts it if
+ * a gap remains. `keeps_gap` means that it had a gap, and the other side was not whole either. */
 void evicted_settle(struct open_key *k, const struct vector *known, bool keeps_gap);
 bool evicted_covers_any(struct crdt *crdt, const struct vector *vector, struct slice named_cells);
 bool evicted_covers_any_held(struct open_key *k, const struct vector *vector);
@@ -787,7 +787,7 @@ enum { KEY_HAS_ENTRIES = 1, KEY_EMPTIED = 2, KEY_BEHIND = 4, KEY_MISSING = 8 };
 enum { KEY_PART = 16, KEY_FIRST = 32, KEY_LAST = 64 }; /* parts.h */
 /* The slices of a repair's join (repair/large_key.h) are parts with this flag, up to one with KEY_LAST. */
 enum { KEY_UNFINISHED = KEY_FIRST };
-/* A record of the queue, and whether it has evicted or missed writes. */
+/* KEY_QUEUED marks a record of the queue, and KEY_EVICTED one with evicted or missed writes. */
 enum { KEY_QUEUED = 128, KEY_EVICTED = KEY_FIRST };
 struct key_message {
     uint8_t db, flags;

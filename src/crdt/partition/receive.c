@@ -16,7 +16,7 @@ static bool covers_any_of(struct crdt *crdt, const struct vector *vector, const 
     return evicted_covers_any(crdt, vector, change->more);
 }
 
-/* Of an absent key: may it have entries that the change has not seen, or that the change repeats? */
+/* Whether an absent key may have evicted entries that the change has not seen, or that it repeats. */
 static bool may_lack_entries(struct open_key *k, const struct change *change, const struct vector *their_seen)
 {
     struct crdt *crdt = k->crdt;
@@ -25,7 +25,7 @@ static bool may_lack_entries(struct open_key *k, const struct change *change, co
     return !vector_dominates(their_seen, &crdt->known) || covers_any_of(crdt, &crdt->known, change);
 }
 
-/* A change to a part of a key that may have been evicted. */
+/* Records as missed a partial update of a key that may have been evicted. */
 static void miss(struct open_key *k, const struct change *change)
 {
     if (change->cell) evicted_note_cell(k, change->cell);
@@ -52,7 +52,7 @@ static bool may_have_evicted(const struct open_key *k, const struct change *chan
     return evicted_is_possible(&crdt->missing, &crdt->seen, expiry);
 }
 
-/* What a whole write had seen leaves the gap. So does a change that had seen nothing of the gap. */
+/* A whole-key write closes the gap up to its context. So does a change that saw nothing in the gap. */
 static void join_with_gap(struct open_key *k, const struct change *change, const struct vector *their_seen)
 {
     struct vector *known = &k->crdt->known;
@@ -76,7 +76,7 @@ void receive_key(struct open_key *k, const struct change *change, const struct v
         k->meeting.mine = (struct unseen){k->queued.deleted, CELL_TOMBSTONE, ITEM_STRING};
     const bool is_absorbed = UNLIKELY(key_is_freed(k)) && freed_absorb_change(k, change);
     const bool is_in_doubt = may_have_evicted(k, change);
-    /* The WAL's writer may still have known the key to be emptied. If it missed the change, it says so. */
+    /* The WAL's writer may have known that the key was emptied. It logs a miss separately. */
     const bool spares_part = crdt->is_replaying && !queue_files_are_seen(crdt, &(struct vector){0});
     const bool has_gap =
         k->note.is_behind ||

@@ -190,7 +190,7 @@ struct key_message key_message_of(struct slice bytes)
 
 /* ---- the repair ---- */
 
-/* The removals that this node has seen itself are accounted for. */
+/* Raises the floor to the source's, except for dots that this node has seen and so tracks itself. */
 static void take_floor(struct crdt *crdt, struct slice floor)
 {
     for (struct reader reader = reader_of(floor); reader_has_more(&reader);) {
@@ -250,8 +250,8 @@ static bool source_may_have_evicted(struct open_key *k, const struct key_message
            (crdt->their_missing.is_any_key || !evicted_is_plain_write_held(k, expiry));
 }
 
-/* Sets the vectors with which the two sides join. An absent key says nothing where eviction may be the
- * reason. Returns the enum suspicion of that; 0: both sides are whole. */
+/* Sets the vectors with which the two sides join. A key that may have been evicted removes nothing by its
+ * absence. Returns flags of enum suspicion, or 0 if both sides are whole. */
 static unsigned find_known(struct open_key *k, const struct key_message *theirs)
 {
     struct crdt *crdt = k->crdt;
@@ -282,7 +282,7 @@ static unsigned find_known(struct open_key *k, const struct key_message *theirs)
     return suspicion | (is_doubtful || theirs->flags & KEY_BEHIND ? SUSPECT_EVICTED : 0);
 }
 
-/* What the source has lost of the key, this node may lose by the join. */
+/* Queues the dots of changes that the source's key has lost, since the join may drop them here too. */
 static void take_dots(struct open_key *k, const struct key_message *theirs)
 {
     for (struct reader reader = reader_of(theirs->missing); reader_has_more(&reader);) {
@@ -308,7 +308,7 @@ static void join_key(struct open_key *k, const struct key_message *theirs, const
     cells_refresh_state(k, theirs->flags & KEY_LAST);
     if (key_has_entries(k) || !(had_entries || theirs->flags & (KEY_EMPTIED | KEY_HAS_ENTRIES))) return;
     k->queued.is_emptied = true;
-    if (!theirs->missing.len) queue_note_vector(k, &k->crdt->their_seen); /* some of that has emptied it */
+    if (!theirs->missing.len) queue_note_vector(k, &k->crdt->their_seen); /* one of these emptied it */
 }
 
 static void join_where_missing(struct open_key *k, const struct key_message *theirs)
@@ -316,7 +316,7 @@ static void join_where_missing(struct open_key *k, const struct key_message *the
     struct crdt *crdt = k->crdt;
     vector_read(&crdt->their_behind, theirs->behind);
     const unsigned suspicion = find_known(k, theirs);
-    /* An emptied key stops counting as that if the source's record or floor says so. */
+    /* Treat an emptied key as absent. The source's records and floor decide whether it stays emptied. */
     const bool was_absent =
         key_is_absent(k) || (crdt->source_has_queue && !key_has_entries(k) && !k->note.is_behind);
     const bool keeps_gap = (k->note.is_behind || theirs->flags & KEY_BEHIND) &&

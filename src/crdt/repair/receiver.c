@@ -411,7 +411,7 @@ static bool on_offered(struct repair_receiver *receiver, struct reader *body)
 static bool localize(struct repair_receiver *receiver, enum crdt_message kind, struct slice bytes)
 {
     const struct repair_aliases *aliases = receiver->aliases;
-    if (kind != CRDT_KEY) buffer_free(&receiver->local); /* all partitions may be staged with it */
+    if (kind != CRDT_KEY) buffer_free(&receiver->local); /* all partitions may be staged at once */
     buffer_clear(&receiver->local);
     buffer_append(&receiver->local, bytes.ptr, bytes.len);
     if (receiver->local.failed) {

@@ -130,7 +130,7 @@ static const struct key_walks_owner walks_owner = {send_key, send_part, offer_ra
 
 /* ---- messages: each handler returns false for a malformed one ---- */
 
-/* An origin that is unknown here has no records. False: no memory. */
+/* Skips origins that are unknown here, since they have no records. Returns false without memory. */
 static bool read_receiver_seen(struct repair_source *source, struct reader *body)
 {
     const struct origins *origins = source->tree->crdt->origins;
@@ -372,7 +372,7 @@ static bool is_for_receiver(const struct repair_source *source, struct slice rec
            !crdt_digest(source->tree->crdt, message.db, message.key);
 }
 
-/* R6. True: none is left. */
+/* Sends the records that the receiver has not seen (R6). Returns true when none is left. */
 static bool send_records(struct repair_source *source, unsigned work)
 {
     struct crdt *crdt = source->tree->crdt;

@@ -50,7 +50,7 @@ struct json_call {
     size_t match_count;
     size_t settled; /* this many edits are in their final order */
     uint64_t work_bytes, input_bytes, request_bytes;
-    uint64_t block_bytes, largest_bytes; /* of json_allocate(); of the documents so far */
+    uint64_t block_bytes, largest_bytes; /* held by json_allocate(); the largest document so far */
     struct buffer found, edits;          /* of struct json_match and struct json_planned */
     struct buffer scratch, unquoted;
     struct json_block *blocks;
@@ -78,7 +78,7 @@ bool json_fail_arity(struct json_call *call);
 bool json_fail_memory(struct json_call *call);
 bool json_fail_absent(struct json_call *call, const char *error); /* a write needs the absent key */
 
-/* May it take so much more? Beside its room (command/room.h), it may hold a copy of one document. */
+/* Whether `more_bytes` fit. A call may hold a copy of one document beyond its limit (command/room.h). */
 bool json_has_room(struct json_call *call, uint64_t more_bytes);
 bool json_charge(struct json_call *call, uint64_t work_bytes);
 /* Memory that lasts as long as the call, or NULL. */

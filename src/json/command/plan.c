@@ -132,7 +132,7 @@ static bool is_within_limits(struct json_call *call)
     }
     if (bytes > JSON_ALLOWANCE_BYTES + call->request_bytes && !call->ctx->obeys)
         json_fail(call, "ERR the write is too large: the copies of the value for all matches exceed 64 MB");
-    /* The request's own texts have been admitted. Each further copy is stored and recorded. */
+    /* The request itself is already accounted for. Each further copy counts twice: stored and recorded. */
     return !call->error &&
            json_has_room(call, bytes > call->request_bytes ? 2 * (bytes - call->request_bytes) : 0);
 }

@@ -30,7 +30,7 @@ struct build {
 /* An empty collection: `area_len` zero bytes. `free` gives back what such a value owns. */
 void build_begin(struct build *build, struct partition *partition, enum item_type type, uint32_t area_len,
                  void (*free)(struct value *value));
-/* From now on it may take so many more bytes. Its builder asks before each element. */
+/* Lets the build grow by at most `bytes`. The caller checks the limit before adding each element. */
 static inline void build_limit(struct build *build, uint64_t bytes)
 {
     build->used_max = build->value.slab->used_bytes + bytes;

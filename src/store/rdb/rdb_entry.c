@@ -323,7 +323,7 @@ static int restore_module(struct restoring *r, struct rdb_reader *reader)
     struct rdb_module module;
     TRY(rdb_module_read_id(reader, &module));
     if (!module.format) return RDB_UNSUPPORTED;
-    r->room_bytes = UINT64_MAX; /* its footprint has been admitted */
+    r->room_bytes = UINT64_MAX; /* its memory is already accounted for */
     begin_build(r, module.type);
     r->kind = RDB_KIND_MODULE;
     reader->is_disposable = r->is_disposable;

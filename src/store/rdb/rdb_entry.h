@@ -57,10 +57,10 @@ int rdb_object_load(struct entry *entry, uint8_t type, struct slice value, int64
 /* Loads or only checks a value that it may destroy (rdb_file_key.is_disposable). */
 int rdb_object_consume(struct entry *entry, uint8_t type, struct slice value, int64_t deadline_ms,
                        bool only_checks);
-/* Restores or only checks a client's payload, which may take `room_bytes` by decompression. */
+/* Restores or only validates a client's payload. Decompression may use up to `room_bytes`. */
 int rdb_object_restore_within(struct entry *entry, struct slice payload, int64_t deadline_ms,
                               bool only_checks, uint64_t room_bytes);
-/* What rdb_object_load would say, in this partition. */
+/* Returns the result that rdb_object_load() would have in this partition. */
 int rdb_object_check_value(struct partition *partition, uint8_t type, struct slice value);
 
 /* Writes every key of the partition out and reads it back in, one by one. RDB_OK, or the first

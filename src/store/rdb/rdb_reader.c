@@ -59,7 +59,7 @@ static int read_compressed(struct rdb_reader *r, struct rdb_scratch *scratch, st
     /* The claim is checked before memory is spent on it. */
     if (lzf_decompressed_len(r->at, packed) != len) return RDB_CORRUPT;
     uint64_t *room = r->visitor ? r->visitor->room_bytes : NULL;
-    if (room && 2 * len > *room) return RDB_NO_MEMORY; /* it is here and in the value */
+    if (room && 2 * len > *room) return RDB_NO_MEMORY; /* held here and in the value */
     if (room) *room -= len;
     if (scratch->capacity < len) {
         free(scratch->bytes);

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""What a member has missed is kept for it, however long it is away (src/crdt/partition/queue/)."""
+"""Nodes keep the deletions that a member has missed, however long it is away (src/crdt/partition/queue/)."""
 import os
 import resource
 import sys

@@ -455,7 +455,7 @@ def being_alone_never_fills_a_node(t):
         c('EVAL', DELETE_MANY, 0, 'k', 100000)
         cluster.overflow_metadata(3)
         c('INCR', 'n')
-        # Until it has noticed the edits, the gauge is still small from before.
+        # The gauge keeps its earlier, small value until the node has counted the edits.
         wait_until(lambda: c('INCRBY', 'n', 0) and b'compaction goes on without it' in cluster.nodes[3].log(), 30,
                    'it logs that it compacts alone', 0.3)
         wait_until(lambda: c('INCRBY', 'n', 0) and remembered() < 1 << 20, 30, 'the metadata is compacted')

@@ -346,7 +346,7 @@ def full_caches_of_both_versions_work_together(t):
 
 
 class CacheLoad(NodeThreads):
-    """Fills each node, makes lists, and invalidates entries. `turns` has the numbers that were answered in full."""
+    """Fills each node, makes lists, and invalidates entries. `turns` lists the fully answered iterations."""
 
     def __init__(self, cluster):
         super().__init__(cluster)

@@ -1,4 +1,4 @@
-/* How a member divides its backlog as its pool is overdrawn. */
+/* How a member divides its backlog as the memory pool runs out. */
 #include <stdarg.h>
 #include <stddef.h>
 #include <setjmp.h>

@@ -325,8 +325,8 @@ static void test_a_removal_takes_the_generations_that_it_has_seen(void **state)
     world_end();
 }
 
-/* The percentage of absent items that the filter finds, after three nodes have each added so many during
- * a split. */
+/* Returns the false-positive rate in percent, after three nodes have each added the given number of items
+ * during a split. */
 static double rate_after_a_split(int first, int each)
 {
     enum { ASKED = 4000 };

@@ -130,7 +130,7 @@ static uint64_t load(struct node *node)
 static struct node *start_reader(void)
 {
     struct node *reader = world_start_node(READER, draw(2), now_of(KEEPER));
-    /* Without a limit it would put removals into the floor, and find gaps where the writer had none. */
+    /* Without maxmemory it would put removals into the floor, and find gaps that the writer lacked. */
     reader->store->config.maxmemory_bytes = KEEPER->store->config.maxmemory_bytes;
     return reader;
 }

@@ -1,5 +1,5 @@
 /* The queue (queue/queue.h), gaps (evicted.c) and placeholders (doubt/freed.h), step by step.
- * Each story is played with the records in memory, and with all of them in files. */
+ * Each scenario runs with the records in memory, and again with all of them in files. */
 #include "crdt_show.h"
 
 #include "store/hidden.h"
@@ -37,7 +37,7 @@ static void expect_everywhere(const char *key, const char *value)
     FOR_EACH_MEMBER(node) expect_shown(node, key, value);
 }
 
-/* It has lost contact with `away` some seconds ago. */
+/* Makes `node` lose contact with `away`, and lets three seconds pass. */
 static void cut_off(struct node *node, const struct node *away)
 {
     crdt_set_away(node->crdt, BIT_OF(away));

@@ -179,7 +179,7 @@ static bool drop_hidden_type(struct cell *cell)
     return cell->count != count;
 }
 
-/* Of a removed field only its expiry time is left, which goes once it is stable. */
+/* A removed field keeps only its expiry time, which is dropped once it is stable. */
 static bool is_spent(const struct crdt *crdt, const struct cell *cell)
 {
     return cell->count == 0 && vector_covers(&crdt->stability.stable, cell->expiry.dot);
@@ -305,12 +305,12 @@ void compact_behind(struct open_key *k)
     const struct crdt *crdt = k->crdt;
     const bool is_spent =
         (!k->entry->item || k->was_hidden) && vector_dominates(&crdt->stability.stable, &crdt->key_behind);
-    if (crdt->is_replaying || !(is_spent || evicted_is_allowed(k))) return; /* the WAL names what has gone */
+    if (crdt->is_replaying || !(is_spent || evicted_is_allowed(k))) return; /* the WAL records each drop */
     if (evicted_is_allowed(k) || evicted_any(&crdt->missing, k->key.db) || !k->expiry.dot) {
         evicted_drop_key(k);
         return;
     }
-    freed_leave_placeholder(k); /* the gap came from one */
+    freed_leave_placeholder(k); /* a placeholder caused the gap */
     durable_log_remark(k->crdt, REMARK_PLACEHOLDER, k->key.db, k->key.name);
 }
 

@@ -66,7 +66,7 @@ void passes_end(struct crdt *crdt)
     /* A pass that has freed much is recorded, however little was written before it. */
     const uint64_t side_bytes = crdt_side_bytes(crdt);
     if (side_bytes < passes->side_bytes) passes->logged_bytes += passes->side_bytes - side_bytes;
-    /* If reports have ceased to count, the rest of the pass has kept what a replay would drop. */
+    /* If the stable time went back during the pass, it has kept state that a replay would drop. */
     const bool was_cut_short = crdt->stability.clock_ms < passes->stable_ms;
     if (span_bytes(passes) >= least_span_bytes(crdt) && !was_cut_short) log_pass(crdt);
     buffer_clear(&passes->record);

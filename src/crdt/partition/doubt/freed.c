@@ -51,7 +51,7 @@ static void fetch_if_renewed(const struct open_key *k)
     k->crdt->doubt.wants_keys |= !expire_has_passed(k->crdt, k->expiry);
 }
 
-/* True: the expiry time is news. */
+/* Returns true if their expiry time is newer. */
 static bool join_expiry(struct open_key *k, struct expiry theirs)
 {
     const bool is_newer = expiry_join(k->crdt->origins, &k->expiry, theirs);
@@ -109,7 +109,7 @@ static enum freed_repair meet_placeholder(struct open_key *k, const struct key_m
     return FREED_DONE;
 }
 
-/* The partition is about to count them as seen. */
+/* Queues the unseen entries as missed, because the partition's vector is about to cover them. */
 static void miss_unseen_entries(struct open_key *k, struct slice named_cells)
 {
     FOR_NAMED_CELLS(at, k->crdt, named_cells, true)

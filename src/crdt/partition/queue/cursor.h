@@ -5,17 +5,17 @@
 #include "crdt/lattice/vector.h"
 #include "crdt/partition/crdt.h"
 
-/* All zeros at first. It stays valid while the queue changes, and then also finds the new records. */
+/* Zero-initialize it. It stays valid while the queue changes, and also returns records added later. */
 struct queue_cursor {
     uint64_t position, file, offset;
     uint64_t previous;    /* the link of the record that was last read from a file */
     uint64_t known_end;   /* for queue_take_growth() */
-    struct buffer record; /* a copy, for the owner to free. `failed`: there was no memory */
+    struct buffer record; /* a copy, which the owner frees; `failed` means out of memory */
 };
 
-/* False: it is at the end. Otherwise `record` has the next one, or is empty if `seen` covers that. */
+/* Returns false at the end. Otherwise `record` is the next record, or empty if `seen` covers that one. */
 bool queue_next(struct crdt *crdt, struct queue_cursor *cursor, const struct vector *seen);
-/* The bytes that were queued since the last call. A reader that also takes so many always reaches the end. */
+/* Returns the bytes queued since the last call. Adding them to its budget lets a reader always finish. */
 uint64_t queue_take_growth(const struct crdt *crdt, struct queue_cursor *cursor);
 
 #endif

@@ -1,7 +1,7 @@
 /* The records that do not fit into memory, and a cursor over all records. See queue.h.
  *
  * Only whole files are dropped. There are two, so that one can go while a slow member keeps the other
- * growing. The files of all partitions together take no more than they leave free of the disk.
+ * growing. Together, the files of all partitions use at most half of the available disk space.
  *
  * Each file is a chained hash table: a record links to the previous one of its bucket. Only the buckets are
  * in memory, and their number is fixed, so the chains grow with the file. */
@@ -16,12 +16,12 @@
 #include "base/mutant.h"
 
 #define WINDOW_BYTES  (4U << 10) /* for each of up to 512 files */
-#define UNWRITTEN_MAX (64 << 20) /* with so much waiting for it, the disk counts as failed */
+#define UNWRITTEN_MAX (64 << 20) /* a larger write backlog counts as a failed disk */
 #define NO_POSITION   UINT64_MAX
 
-/* In a file, in front of a record. */
+/* The header of each record in a file. */
 struct file_head {
-    uint64_t position; /* that it had in memory */
+    uint64_t position; /* its position in the queue when it was in memory */
     uint64_t previous; /* 1 + the offset of the next older record of its bucket, or 0 */
     uint32_t len, crc; /* the checksum is seeded with `previous` */
 };
@@ -85,7 +85,7 @@ static void give_up_files(struct crdt *crdt)
     atomic_fetch_add(&crdt->node->queue_losses, 1);
 }
 
-/* False: the files have to be given up. */
+/* Starts the pending writes. Returns false if the files must be dropped. */
 static bool write_files(struct crdt *crdt, int64_t limit)
 {
     const struct crdt_node *node = crdt->node;
@@ -110,7 +110,7 @@ void queue_relieve(struct crdt *crdt)
     struct queue *queue = &crdt->queue;
     const int64_t limit = atomic_load_explicit(&crdt->node->queue_limit, memory_order_relaxed);
     const struct spill *newer = &queue->files[1].spill;
-    /* A partition with less than half of an even share is spared, so that each write has some size. */
+    /* Skip a partition with less than half of its share of the limit, to avoid tiny writes. */
     const bool is_over = (int64_t)(buffer_len(&queue->bytes) - queue->head) > limit / PARTITION_COUNT / 2 &&
                          atomic_load_explicit(&crdt->node->queue_bytes, memory_order_relaxed) > limit;
     const bool has_unwritten = queue->files[0].spill.memory_bytes || newer->memory_bytes || newer->error;
@@ -137,7 +137,7 @@ static void offer_pause(void *crdt)
     crdt_offer_pause(crdt);
 }
 
-/* False: the file is damaged. */
+/* Reads the record at the cursor, and advances. Returns false if the file is damaged. */
 static bool read_record(struct crdt *crdt, struct spill *spill, struct queue_cursor *cursor)
 {
     struct file_head head;

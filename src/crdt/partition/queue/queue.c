@@ -42,7 +42,7 @@ static void link_node(struct queue *queue, size_t offset)
     queue->buckets[node->hash & queue->mask] = (uint32_t)offset + 1;
 }
 
-/* Moves the records into a buffer and an index with room for half as many again. False: no memory. */
+/* Moves the records into a new buffer and index with 50% spare capacity. Returns false without memory. */
 static bool rebuild(struct queue *queue)
 {
     const size_t len = buffer_len(&queue->bytes) - queue->head;
@@ -86,7 +86,7 @@ static void count(struct crdt *crdt)
     queue->counted_file_bytes = file_bytes;
 }
 
-/* False: no memory, and the key keeps the record that it has. */
+/* Returns false without memory. The key then keeps its old record. */
 static bool append(struct crdt *crdt, const struct key *key, struct slice message)
 {
     struct queue *queue = &crdt->queue;
@@ -128,7 +128,7 @@ void queue_load(struct open_key *k)
     expiry_join(k->crdt->origins, &k->expiry, record.expiry);
 }
 
-/* The dots of a derivation may be taken back. It raises the floor when it commits. */
+/* A derivation (derived.h) may be rolled back, so it queues nothing. Its commit raises the floor. */
 void queue_note(struct open_key *k, uint64_t dot)
 {
     if (!dot || k->crdt->derivation) return;
@@ -149,7 +149,7 @@ void queue_note_emptied(struct open_key *k, uint64_t dot)
     if (k->queued.is_emptied) queue_note(k, dot);
 }
 
-/* Derived dots are older than any DEL, so there it counts whether anyone has had both and kept the write. */
+/* Derived dots predate every DEL. Such a write survives if either side had seen both and kept it. */
 bool queue_deletion_beats(const struct open_key *k, uint64_t dot)
 {
     const struct crdt *crdt = k->crdt;
@@ -199,7 +199,7 @@ void queue_field_expiry(struct open_key *k, enum item_type type, struct slice na
     cell->expiry = EXPIRY_UNSET;
 }
 
-/* Into crdt->encoded. False: no memory. */
+/* Encodes the key's record into crdt->encoded. Returns false without memory. */
 static bool write_record(const struct open_key *k, bool names_removed)
 {
     struct buffer *out = &k->crdt->encoded;
@@ -223,7 +223,7 @@ static bool store_record(struct open_key *k)
     const uint32_t *link = k->queued.has_record ? find(&crdt->queue, &k->key) : nullptr;
     const struct queue_node *old = link ? queue_node_at(&crdt->queue, *link - 1) : nullptr;
     if (old && slice_equal((struct slice){old->message, old->len}, buffer_contents(out))) return true;
-    /* A replay does not compact as this node does. */
+    /* Log the record, because a WAL replay does not repeat this compaction. */
     if (crdt->is_compacting) durable_log_remark(crdt, REMARK_QUEUED, k->key.db, buffer_contents(out));
     return append(crdt, &k->key, buffer_contents(out));
 }
@@ -247,7 +247,7 @@ void queue_store(struct open_key *k)
     vector_merge(&crdt->queue.floor, &crdt->key_missing);
     if (k->queued.is_missing) vector_merge(&crdt->missing.settled, &crdt->key_missing);
     if (is_gone && k->expiry.rank > crdt->forgotten) crdt->forgotten = k->expiry.rank;
-    if (k->queued.has_record) queue_doubt_emptied(crdt); /* the old record may say so */
+    if (k->queued.has_record) queue_doubt_emptied(crdt); /* its old record may be marked as emptied */
 }
 
 void queue_note_removal(struct crdt *crdt, struct entry *entry, uint64_t dot)

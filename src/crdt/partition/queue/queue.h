@@ -17,11 +17,11 @@
  * A join never reads a file. If its vector lacks some of a file's dots, it lists its key as a *suspect*, and
  * a *sweep* applies the records of all suspects before the partition is read again.
  *
- * Repairs and snapshots carry the records and the floor, and a replay of the WAL makes them again. So the
+ * Repairs and snapshots carry the records and the floor, and a replay of the WAL recreates them. So the
  * files are temporary. A record is a key message (../repair.c) with KEY_QUEUED, its dots as the `missing`
  * vector, and the DEL as a tombstone. One with KEY_PART has only the expiry time of a removed hash field.
- * A file cannot say that a key is still emptied. Where a store could keep an old copy for that reason, the
- * record has KEY_BEHIND instead, and as that vector what the key had seen when it had no entries.
+ * KEY_EMPTIED can become outdated, so records in files lack it. If a store might then keep a deleted copy,
+ * the record gets KEY_BEHIND instead, with the vector that the key had seen while it was empty.
  *
  * Threading: whoever holds the partition. Tests: test/unit/crdt/crdt_queue_test.c. */
 #ifndef WEFT_CRDT_PARTITION_QUEUE_QUEUE_H
@@ -30,7 +30,7 @@
 #include "crdt/partition/internal.h"
 #include "crdt/partition/queue/cursor.h"
 
-/* In memory, in front of a record's message. Both are padded to four bytes. */
+/* The header of each record in memory. Header and message are both padded to four bytes. */
 struct queue_node {
     uint32_t len, hash, next;
     bool is_dead; /* the key has a newer record */
@@ -50,10 +50,10 @@ static inline uint32_t queue_node_size(size_t len)
 /* ---- queue.c ---- */
 
 void queue_load(struct open_key *k);  /* for key_open() */
-void queue_store(struct open_key *k); /* for key_close(). Without memory, the floor takes the dots */
+void queue_store(struct open_key *k); /* for key_close(); raises the floor if out of memory */
 void queue_note(struct open_key *k, uint64_t dot);
 void queue_note_vector(struct open_key *k, const struct vector *dots);
-void queue_note_emptied(struct open_key *k, uint64_t dot); /* if that change has left it without entries */
+void queue_note_emptied(struct open_key *k, uint64_t dot); /* if the change has emptied the key */
 void queue_note_removal(struct crdt *crdt, struct entry *entry, uint64_t dot); /* of a key that is not open */
 bool queue_deletion_beats(const struct open_key *k, uint64_t dot);
 /* Before a string's cell is stored: moves its tombstones into the record, and drops what they beat. */
@@ -61,12 +61,12 @@ void queue_apply_deletion(struct open_key *k, struct cell *cell);
 bool queue_has_unseen(const struct crdt *crdt, const struct key *key, const struct vector *seen);
 /* Moves the expiry time of a removed field to a file, for a member that compaction does not wait for. */
 void queue_field_expiry(struct open_key *k, enum item_type type, struct slice name, struct cell *cell);
-/* No key counts as emptied any more, since any may have been written and evicted elsewhere. */
+/* Clears KEY_EMPTIED in all records, since any key may have been rewritten and evicted on another node. */
 void queue_doubt_emptied(struct crdt *crdt);
-struct slice queue_oldest_for_file(struct crdt *crdt); /* the oldest record, in the form for a file */
+struct slice queue_oldest_for_file(struct crdt *crdt); /* the oldest record, encoded for a file */
 /* Takes the oldest record out of memory. Its dots must be in the floor or a file. */
 void queue_pop(struct crdt *crdt);
-void queue_shrink(struct crdt *crdt); /* after that, or after a file has changed */
+void queue_shrink(struct crdt *crdt); /* call after queue_pop(), or after a file has changed */
 void queue_cut(struct crdt *crdt);    /* drops what all members have seen */
 void queue_clear(struct crdt *crdt);
 
@@ -90,7 +90,7 @@ static inline size_t queue_file_buckets(const struct queue *queue)
 /* While no key is open: moves the oldest records to a file if the node's queues exceed their limit. */
 void queue_relieve(struct crdt *crdt);
 void queue_add_to_file(struct crdt *crdt, struct slice record);
-void queue_drop_older_file(struct crdt *crdt); /* into the floor */
+void queue_drop_older_file(struct crdt *crdt); /* and raises the floor over its dots */
 /* Visits the records that `seen` does not cover and whose key's hash plus database is `hash`, oldest first.
  * It may visit others too. Returns false if it ran out of memory. */
 bool queue_search(struct crdt *crdt, uint32_t hash, const struct vector *seen,
@@ -101,11 +101,11 @@ bool queue_search(struct crdt *crdt, uint32_t hash, const struct vector *seen,
 void queue_take(struct crdt *crdt, struct slice record); /* from a repair, a snapshot or the WAL */
 
 enum suspicion {
-    SUSPECT_LACKED_HERE = 1,  /* this side was absent or had a gap, and the other is taken for whole */
+    SUSPECT_LACKED_HERE = 1,  /* the local key was absent or had a gap; theirs was assumed whole */
     SUSPECT_LACKED_THERE = 2, /* the reverse */
-    SUSPECT_EVICTED = 4,      /* the lack was put down to eviction, so it has removed nothing */
+    SUSPECT_EVICTED = 4,      /* the absence was attributed to eviction, so it removed nothing */
 };
-/* For each join of a state or a change that had seen `their_seen`. */
+/* Call it for each join. `their_seen` is the version vector of the incoming state or change. */
 void queue_suspect(struct open_key *k, const struct vector *their_seen, unsigned suspicion);
 void queue_sweep(struct crdt *crdt); /* while no key is open */
 

@@ -9,7 +9,7 @@
 struct queue_file {
     struct spill spill;
     struct vector dots;     /* covers its records */
-    struct bitmap256 parts; /* by the top of their hashes: the keys of those that are not a DEL */
+    struct bitmap256 parts; /* a filter, by top hash byte, of keys with a record that is not a DEL */
     uint64_t *buckets;      /* by a key's hash: 1 + the offset of the newest record of a chain */
     uint32_t bucket_count;
 };
@@ -20,16 +20,16 @@ struct queue {
     uint32_t head;            /* the offset of the oldest */
     uint32_t *buckets, mask;  /* by a key's hash: 1 + the offset of the newest record of a chain */
     struct buffer bytes;
-    uint64_t start; /* the position of `bytes` among all that was ever queued */
+    uint64_t start; /* the position of `bytes`, counted from the first record ever queued */
     struct vector floor;
     bool has_miss; /* a write found no key while a member was away: repairs take `seen` as the floor */
     struct queue_file files[2];                /* the older one first. Only the second grows */
     uint64_t first_file;                       /* the older one's number */
-    int64_t counted_bytes, counted_file_bytes; /* its parts of the node's totals */
+    int64_t counted_bytes, counted_file_bytes; /* its contribution to the node's totals */
     /* sweep.c */
     struct buffer suspects; /* key hashes, with enum suspicion in the low bits */
-    struct vector others;   /* what all states and changes that were joined into them had seen */
-    struct vector common;   /* what this node had seen too */
+    struct vector others;   /* the intersection of the vectors that the suspects were joined with */
+    struct vector common;   /* `others`, intersected with this node's vector */
 };
 
 /* An open key's record. Its dots are in crdt->key_missing. */

@@ -61,7 +61,7 @@ static void merge(struct open_key *k, const struct key_message *record)
     k->queued.is_emptied |= had_entries && !key_has_entries(k);
 }
 
-/* The join has taken one side for whole, although that had not seen the record. */
+/* Gives the key a gap if the join assumed a side to be whole that had not seen this record. */
 static void open_gap(struct open_key *k, const struct key_message *record, unsigned suspicion)
 {
     struct crdt *crdt = k->crdt;
@@ -74,7 +74,7 @@ static void open_gap(struct open_key *k, const struct key_message *record, unsig
         evicted_settle(k, &crdt->seen, true);
 }
 
-/* `suspicion` NULL: the record is new to this queue. */
+/* Merges a record into its key. `suspicion` is NULL if the record is new to this queue. */
 static void apply(struct crdt *crdt, const struct key_message *record, const unsigned *suspicion)
 {
     struct events_before events;
@@ -115,7 +115,7 @@ static uint64_t suspect_of(const struct crdt *crdt, uint8_t db, struct slice nam
 void queue_suspect(struct open_key *k, const struct vector *their_seen, unsigned suspicion)
 {
     struct queue *queue = &k->crdt->queue;
-    /* A source's files arrive with its other records, which may be after this key. */
+    /* In a repair, the records that the source has for this key may arrive after the key. */
     if (!(suspicion & SUSPECT_LACKED_THERE) && queue_files_are_seen(k->crdt, their_seen)) return;
     const bool is_first = !buffer_len(&queue->suspects) && !queue->suspects.failed;
     (is_first ? vector_copy : vector_intersect)(&queue->others, their_seen);
@@ -129,7 +129,7 @@ static int compare_keys(const void *first, const void *second)
     return (one > other) - (one < other);
 }
 
-/* Leaves each key once, in order. Returns their number. */
+/* Sorts the suspects and merges duplicates. Returns how many remain. */
 static size_t sort_suspects(uint64_t *all, size_t count)
 {
     size_t unique = 0;

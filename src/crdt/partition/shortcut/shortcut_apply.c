@@ -100,7 +100,7 @@ static enum outcome apply_push(struct crdt *crdt, struct entry *entry, const str
     return APPLIED;
 }
 
-/* The last element is left to the general way, since its key is then emptied. */
+/* Declines to pop the last element, since the general path must record that the key was emptied. */
 static enum outcome apply_pop(struct crdt *crdt, struct entry *entry, const struct short_change *change)
 {
     const uint32_t last = list_count(&entry->value) - 1;

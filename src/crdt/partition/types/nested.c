@@ -210,7 +210,7 @@ static void drop_deleted(struct open_key *k, enum item_type type)
         if (!is_beaten(k, type, name)) continue;
         k->names_cells = false;
         cells_put(k, type, name, &empty);
-        queue_note_vector(k, &k->crdt->their_seen); /* what the loser has replaced stays removed */
+        queue_note_vector(k, &k->crdt->their_seen); /* what the losing write replaced stays removed */
         queue_note(k, k->crdt->incoming);
     }
     buffer_free(&deletion.names);
