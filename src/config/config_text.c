@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "resp/words.h"
 
 /* What every empty text points to; never written, never freed. */
 static const char empty[1] = "";
@@ -166,54 +167,6 @@ void config_text_append_quoted(struct config_text *text, struct slice bytes)
     config_text_append(text, SLICE("\""));
 }
 
-/* Inside a bare word only these end it; \v and \f belong to it. */
-static bool ends_word(char c)
-{
-    return c == ' ' || c == '\n' || c == '\r' || c == '\t' || c == 0;
-}
-
-struct scan {
-    const char *at, *end;
-    char *out;
-};
-
-/* Behind an opening quote: copies up to the closing one. False if that is missing or something sticks to it.
- */
-static bool scan_quoted(struct scan *scan, char quote)
-{
-    while (scan->at < scan->end && *scan->at != quote) {
-        size_t left = (size_t)(scan->end - scan->at);
-        char c = *scan->at++;
-        if (c == '\\' && quote == '\'') {
-            if (left > 1 && *scan->at == '\'') c = *scan->at++;
-        } else if (c == '\\' && left > 3 && *scan->at == 'x' && ascii_hex_value(scan->at[1]) >= 0 &&
-                   ascii_hex_value(scan->at[2]) >= 0) {
-            c = (char)(ascii_hex_value(scan->at[1]) * 16 + ascii_hex_value(scan->at[2]));
-            scan->at += 3;
-        } else if (c == '\\' && left > 1) {
-            c = *scan->at++;
-            static const char names[] = "nrtab", values[] = "\n\r\t\a\b";
-            const char *name = c ? strchr(names, c) : NULL;
-            if (name) c = values[name - names];
-        }
-        *scan->out++ = c;
-    }
-    if (scan->at == scan->end) return false;
-    scan->at++;
-    return scan->at == scan->end || ascii_is_space(*scan->at);
-}
-
-/* One word from its first byte on. A quote may begin in the middle of a word and then ends it. */
-static bool scan_word(struct scan *scan)
-{
-    while (scan->at < scan->end && !ends_word(*scan->at)) {
-        char c = *scan->at++;
-        if (c == '"' || c == '\'') return scan_quoted(scan, c);
-        *scan->out++ = c;
-    }
-    return true;
-}
-
 /* False: no memory; the words are freed. */
 static bool words_push(struct config_words *words, struct slice word)
 {
@@ -236,16 +189,17 @@ bool config_words_split(struct slice line, struct config_words *words)
     *words = (struct config_words){.storage = malloc(line.len + 1)};
     words->no_memory = !words->storage;
     if (words->no_memory) return false;
-    struct scan scan = {line.ptr, line.ptr + line.len, words->storage};
-    for (;;) {
-        while (scan.at < scan.end && (ascii_is_space(*scan.at) || *scan.at == 0)) scan.at++;
-        if (scan.at == scan.end) return true;
-        char *begin = scan.out;
-        if (!scan_word(&scan)) {
+    const char *at = line.ptr, *end = line.ptr + line.len;
+    for (char *out = words->storage;;) {
+        while (at < end && (ascii_is_space(*at) || *at == 0)) at++;
+        if (at == end) return true;
+        const char *begin = out;
+        out = resp_unquote_word(&at, end, true, out);
+        if (!out) {
             config_words_free(words);
             return false;
         }
-        if (!words_push(words, (struct slice){begin, (size_t)(scan.out - begin)})) return false;
+        if (!words_push(words, (struct slice){begin, (size_t)(out - begin)})) return false;
     }
 }
 

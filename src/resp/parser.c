@@ -6,6 +6,7 @@
  * gathers the pieces. When the command is complete the offsets become slices, once.
  */
 #include "resp/parser.h"
+#include "resp/words.h"
 
 #include "base/check.h"
 #include "base/mark.h"
@@ -93,9 +94,7 @@ static size_t unescape(const char *p, const char *end, char *byte)
     return 2;
 }
 
-/* Unquotes the word at *at into `out`. The closing quote ends the word and must be the last of it. NULL:
- * unbalanced. */
-static char *unquote_word(const char **at, const char *end, char *out)
+char *resp_unquote_word(const char **at, const char *end, bool ends_at_nul, char *out)
 {
     const char *p = *at;
     char quote = 0;
@@ -105,7 +104,7 @@ static char *unquote_word(const char **at, const char *end, char *out)
             break;
         }
         if (quote == 0) {
-            if (*p == ' ' || *p == '\n' || *p == '\r' || *p == '\t') break;
+            if (*p == ' ' || *p == '\n' || *p == '\r' || *p == '\t' || (ends_at_nul && !*p)) break;
             if (*p == '"' || *p == '\'')
                 quote = *p++;
             else
@@ -145,7 +144,7 @@ int resp_split_words(const char *line, size_t len, struct resp_args *args)
         struct slice word = {p, 0};
         if (out != NULL) {
             word.ptr = out;
-            out = unquote_word(&p, end, out);
+            out = resp_unquote_word(&p, end, false, out);
             if (out == NULL) break;
             word.len = (size_t)(out - word.ptr);
         } else {
