@@ -2,6 +2,7 @@
  *
  * The bits of the commands say what is allowed; `rules` keeps the words that made them, so that the selector
  * can be described. A rule takes back those that it overrules: "+config|get" goes when "-config" comes. */
+#include "acl/file.h"
 #include "acl/internal.h"
 
 #include <stdlib.h>

@@ -156,16 +156,24 @@ static void set_text(struct command_context *ctx, struct slice *text, struct sli
         command_out_of_memory(ctx);
 }
 
+/* Redis looks at a C string: what stands behind a NUL is not judged. */
+static bool is_printable(struct slice name)
+{
+    for (size_t i = 0; i < name.len && name.ptr[i]; i++)
+        if (name.ptr[i] < '!' || name.ptr[i] > '~') return false;
+    return true;
+}
+
+bool session_name_is_valid(struct command_context *ctx, struct slice name)
+{
+    if (is_printable(name)) return true;
+    reply_error(ctx->reply, "ERR Client names cannot contain spaces, newlines or special characters.");
+    return false;
+}
+
 void cmd_client_setname(struct command_context *ctx)
 {
     if (session_name_is_valid(ctx, ctx->argv[2])) set_text(ctx, &ctx->session->name, ctx->argv[2]);
-}
-
-static bool is_printable(struct slice text)
-{
-    for (size_t i = 0; i < text.len && text.ptr[i]; i++) /* what a NUL hides, CLIENT LIST does not show */
-        if (text.ptr[i] < '!' || text.ptr[i] > '~') return false;
-    return true;
 }
 
 void cmd_client_setinfo(struct command_context *ctx)

@@ -77,21 +77,6 @@ void cmd_auth(struct command_context *ctx)
 
 /* ---- HELLO ---- */
 
-/* Redis looks at a C string: what stands behind a NUL is not judged. */
-static bool is_printable(struct slice name)
-{
-    for (size_t i = 0; i < name.len && name.ptr[i]; i++)
-        if (name.ptr[i] < '!' || name.ptr[i] > '~') return false;
-    return true;
-}
-
-bool session_name_is_valid(struct command_context *ctx, struct slice name)
-{
-    if (is_printable(name)) return true;
-    reply_error(ctx->reply, "ERR Client names cannot contain spaces, newlines or special characters.");
-    return false;
-}
-
 struct hello {
     int64_t version;
     struct slice user, password, name;
