@@ -19,5 +19,6 @@ void io_heap_move(char *to, const char *from, size_t len);
 
 /* Pages of slabs that were given back (io/world.h), and are resident until a helper thread has run. */
 int64_t io_memory_waiting_bytes(void);
+uint32_t io_memory_last_ticket(void); /* it is back once all that wait now have gone */
 
 #endif

@@ -3,6 +3,7 @@
 
 #include "base/shares.h"
 #include "io/heap.h"
+#include "io/world.h"
 #include "shard/internal.h"
 #include "shard/take.h"
 
@@ -48,19 +49,18 @@ static bool free_unused(struct shard *shard, const struct bitmap256 *held)
     return has_more;
 }
 
-/* An estimate, which takes the keys of a partition to be of one size. */
-static int64_t evictable_bytes(struct shard *shard, const struct bitmap256 *held)
+/* An estimate, which takes the keys of a partition to be of one size. It includes partitions that others have
+ * locked: they may be evicting there already. */
+RACES static int64_t evictable_bytes(const struct shard *shard, const struct bitmap256 *held)
 {
     const int policy = shard->config.maxmemory_policy;
     uint64_t bytes = 0;
     if (policy == CONFIG_POLICY_NOEVICTION) return 0;
     KEYSPACE_EACH(partition, shard->node->partitions) {
         const uint64_t keys = partition_count_hint(partition, false);
-        if (!keys || bitmap_has(held, partition->id) || !take_try(shard, partition)) continue;
-        if (partition->may_evict)
-            bytes += partition_memory(partition) / keys *
-                     partition_count_hint(partition, !config_policy_evicts_any_key(policy));
-        take_leave(shard, partition);
+        if (!keys || bitmap_has(held, partition->id) || !partition->may_evict) continue;
+        const uint64_t key_bytes = *(const volatile uint64_t *)&partition->counted_bytes / keys;
+        bytes += key_bytes * partition_count_hint(partition, !config_policy_evicts_any_key(policy));
     }
     return (int64_t)bytes;
 }
@@ -75,20 +75,11 @@ static void raise_claim(struct shard *shard, struct memory_claim *claim, int64_t
     memory_add_buffers(shard, more);
 }
 
-/* A helper thread returns free pages, and the command would fill new ones faster. */
-static bool are_pages_returned(struct shard *shard, const struct bitmap256 *held, struct memory_claim *claim)
+/* A helper thread returns free pages. Defragmentation may have to wait for it, and the command would fill new
+ * pages faster. */
+static bool is_helper_behind(const struct shard *shard)
 {
-    struct partition *const *partitions = shard->node->partitions;
-    for (; claim->returned < keyspace_count(partitions); claim->returned++) {
-        struct partition *partition = keyspace_at(partitions, claim->returned);
-        const bool is_held = bitmap_has(held, partition->id);
-        if (!is_held && !take_try(shard, partition)) continue;
-        if (slab_is_returning_pages(&partition->slab)) slab_trim(&partition->slab);
-        const bool is_returning = slab_is_returning_pages(&partition->slab);
-        if (!is_held) take_leave(shard, partition);
-        if (is_returning) return shard->now_monotonic_us - claim->progress_us > STALL_US;
-    }
-    return true;
+    return io_memory_waiting_bytes() > (int64_t)share_bytes(SHARE_FREED_PAGES, shard->config.maxmemory_bytes);
 }
 
 enum outcome { FITS, WAITS, FAILS };
@@ -104,15 +95,18 @@ static enum outcome make_room(struct shard *shard, const struct bitmap256 *held,
         if (missing > -claim_exempt_bytes(shard))
             io_heap_trim(); /* earlier buffers have used that share too */
         claim->fits = true;
-        claim->progress_us = shard->now_monotonic_us;
+        claim->ticket = io_memory_last_ticket();
         return FITS;
     }
     const int64_t excess = memory_excess(shard) + unclaimed;
     if (missing < claim->least_missing_bytes || excess < claim->least_excess_bytes)
-        claim->progress_us = shard->now_monotonic_us;
+        claim->stalled_us = 0;
+    else if (!is_helper_behind(shard))
+        claim->stalled_us += shard->now_monotonic_us - claim->looked_us;
+    claim->looked_us = shard->now_monotonic_us;
     if (missing < claim->least_missing_bytes) claim->least_missing_bytes = missing;
     if (excess < claim->least_excess_bytes) claim->least_excess_bytes = excess;
-    if (shard->now_monotonic_us - claim->progress_us > STALL_US) return FAILS;
+    if (claim->stalled_us > STALL_US) return FAILS;
     if (is_freeing) return WAITS;
     /* Evicted keys leave gaps in their pages, so only the exempt part of the headroom is certain. */
     const int64_t evictable = claim->bytes ? INT64_MAX : evictable_bytes(shard, held);
@@ -139,7 +133,8 @@ bool claim_advance(struct shard *shard, const struct bitmap256 *held, struct mem
     const enum outcome outcome = claim->fits               ? FITS
                                  : claim_is_bounded(shard) ? make_room(shard, held, claim)
                                                            : FAILS;
-    if (outcome == WAITS || (outcome == FITS && !are_pages_returned(shard, held, claim))) return false;
+    if (outcome == WAITS) return false;
+    if (outcome == FITS && is_helper_behind(shard) && !io_memory_is_back(claim->ticket)) return false;
     if (outcome == FAILS) claim_drop(shard, claim);
     claim->needed_bytes = 0;
     return true;

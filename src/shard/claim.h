@@ -16,9 +16,9 @@ struct memory_claim {
     int64_t bytes;
     int64_t needed_bytes; /* 0: it does not wait */
     int64_t least_missing_bytes, least_excess_bytes;
-    int64_t progress_us; /* when one of these two last fell */
+    int64_t stalled_us, looked_us; /* for how long neither has fallen, and as of when */
     bool fits;
-    unsigned returned; /* since it fits, so many partitions have returned their free pages */
+    uint32_t ticket; /* of the pages that had been freed when it began to fit */
 };
 
 bool claim_is_bounded(const struct shard *shard);      /* does this node keep to maxmemory now? */

@@ -245,6 +245,11 @@ bool io_memory_is_back(uint32_t ticket)
     return (int32_t)(atomic_load_explicit(&helper.done, memory_order_acquire) - ticket) >= 0;
 }
 
+uint32_t io_memory_last_ticket(void)
+{
+    return atomic_load(&helper.tail);
+}
+
 int64_t io_memory_waiting_bytes(void)
 {
     return atomic_load_explicit(&helper.waiting_bytes, memory_order_relaxed);
@@ -265,7 +270,7 @@ void io_memory_prepare(void *ptr, size_t len)
 void io_memory_unreserve(void *ptr, size_t len)
 {
     /* Nobody else may get this address space while something of it is in the queue. */
-    uint32_t ticket = atomic_load(&helper.tail);
+    const uint32_t ticket = io_memory_last_ticket();
     while (helper.thread != NULL && !io_memory_is_back(ticket)) {
         sem_post(&helper.hurry);
         usleep(100);

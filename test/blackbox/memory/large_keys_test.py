@@ -9,7 +9,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 from cluster import Cluster, start_member  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, wait_home  # noqa: E402
-from peaks import check_peak, save  # noqa: E402
+from peaks import WITHOUT_HUGE_PAGES, check_peak, save, starved  # noqa: E402
 from samples import refuses  # noqa: E402
 
 suite = Suite('large-keys')
@@ -235,6 +235,41 @@ def a_bulk_write_evicts_first_from_all_partitions(t):
         c('FLUSHALL')
         wait_until(lambda: int(server.info()['used_memory']) < 10 * MB, 60, 'the claim is released')
         server.stop()
+
+
+@suite.test
+def a_large_write_waits_for_the_pages_that_it_has_freed(t):
+    """During so long a wait, huge pages could make returned pages resident again, which no account shows."""
+    server = t.start([*LIMIT, *EVICTS, '--appendonly', 'yes', '--auto-aof-rewrite-percentage', 0], start=False)
+    server.prefix = WITHOUT_HUGE_PAGES
+    server.start()
+    c = server.conn(timeout=300)
+    fill(c, 78, '{t}')
+    c('WAITAOF', 1, 0, 0)
+    with starved(server, 'weft-pages'), starved(server, 'weft-pages'):  # two rivals delay it by seconds
+        equal(c('SET', '{t}', NOISE * 18), b'OK')
+    check_peak(server, 'SET while pages return slowly', limit_mb=LIMIT_MB)
+
+
+@suite.test
+def keys_that_another_shard_has_locked_count_as_evictable(t):
+    def is_dumped():
+        """On a busy machine, DUMP can give up before the script is killed."""
+        script.send([('PING',), (*locker, 'for ever')])
+        script.read()  # PONG is sent when the script pauses, with its lock
+        dumper.send([('DUMP', 'large')])
+        select.select([dumper.sock], [], [], 0.3)
+        wait_until(lambda: c.call('SCRIPT', 'KILL') == ('+', b'OK'), 60, 'the script is killed')
+        script.read()
+        return dumper.read()[0] == '$'
+
+    server = t.start([*LIMIT, *EVICTS])
+    c, script, dumper = (server.conn(timeout=300) for _ in range(3))
+    make_filter(c, 'large', 36)
+    fill(c, 40, '{t}')
+    locker = 'EVAL', "redis.call('EXISTS', KEYS[1]) while ARGV[1] do end", 1, '{t}'
+    script.pipeline([locker] * 2)  # its later runs lock only that partition
+    wait_until(is_dumped, 10, 'DUMP has evicted')
 
 
 @suite.test
