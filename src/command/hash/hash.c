@@ -207,30 +207,39 @@ void cmd_hdel(struct command_context *ctx)
 
 /* ---- reading ---- */
 
-static void reply_field(struct command_context *ctx, struct entry *entry, struct slice name)
+bool hash_reply_field(struct command_context *ctx, struct entry *entry, struct slice name)
 {
     struct hash_field field;
-    if (hash_get(ctx, entry, name, &field))
+    const bool exists = hash_get(ctx, entry, name, &field);
+    if (exists)
         hash_reply_value(ctx->reply, &entry->value, &field);
     else
         reply_null(ctx->reply);
+    return exists;
 }
 
 void cmd_hget(struct command_context *ctx)
 {
     struct entry entry;
-    if (command_open_read_typed(ctx, 1, ITEM_HASH, &entry)) reply_field(ctx, &entry, ctx->argv[2]);
+    if (command_open_read_typed(ctx, 1, ITEM_HASH, &entry)) hash_reply_field(ctx, &entry, ctx->argv[2]);
+}
+
+bool hash_reply_fields(struct command_context *ctx, struct entry *entry, int first, int count)
+{
+    hash_drop_due_together(ctx, entry, first, count);
+    const size_t start = reply_len(ctx->reply);
+    reply_array(ctx->reply, (uint64_t)count);
+    for (int i = first; i < first + count; i++) {
+        if (!command_reply_has_room(ctx, start)) return false;
+        hash_reply_field(ctx, entry, ctx->argv[i]);
+    }
+    return true;
 }
 
 void cmd_hmget(struct command_context *ctx)
 {
     struct entry entry;
-    if (!command_open_read_typed(ctx, 1, ITEM_HASH, &entry)) return;
-    hash_drop_due_together(ctx, &entry, 2, ctx->argc - 2);
-    const size_t start = reply_len(ctx->reply);
-    reply_array(ctx->reply, (uint64_t)ctx->argc - 2);
-    for (int i = 2; i < ctx->argc && command_reply_has_room(ctx, start); i++)
-        reply_field(ctx, &entry, ctx->argv[i]);
+    if (command_open_read_typed(ctx, 1, ITEM_HASH, &entry)) hash_reply_fields(ctx, &entry, 2, ctx->argc - 2);
 }
 
 void cmd_hexists(struct command_context *ctx)

@@ -22,6 +22,11 @@ void hash_drop_due_among(struct command_context *ctx, struct entry *entry, int f
 /* Before a command looks at the fields that `count` arguments name: those that are due give one event. */
 void hash_drop_due_together(struct command_context *ctx, struct entry *entry, int first, int count);
 
+/* Replies the value of a field. False: there is none, and the reply is a null. */
+bool hash_reply_field(struct command_context *ctx, struct entry *entry, struct slice name);
+/* The same as an array, for `count` arguments. False: it has no room (room.h), and the reply is OOM. */
+bool hash_reply_fields(struct command_context *ctx, struct entry *entry, int first, int count);
+
 /* The value of a field as it is stored in this hash. */
 static inline void hash_reply_value(struct reply *reply, const struct value *hash,
                                     const struct hash_field *field)

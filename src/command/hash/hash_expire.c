@@ -259,12 +259,7 @@ void cmd_hgetdel(struct command_context *ctx)
     if (!ctx->env->peers) ctx->env->like = &like;
     bool removed = false;
     for (int i = 0; i < count; i++) {
-        struct hash_field field;
-        if (!hash_get(ctx, &entry, ctx->argv[4 + i], &field)) {
-            reply_null(ctx->reply);
-            continue;
-        }
-        hash_reply_value(ctx->reply, &entry.value, &field);
+        if (!hash_reply_field(ctx, &entry, ctx->argv[4 + i])) continue;
         mutate_hash_remove(&entry, ctx->argv[4 + i], RECORD_DELETED);
         removed = true;
     }
@@ -276,27 +271,28 @@ void cmd_hgetdel(struct command_context *ctx)
 static void get_and_expire(struct command_context *ctx, struct entry *entry, int first, int count,
                            int64_t deadline_ms)
 {
+    const bool removes = deadline_ms != HASH_NO_DEADLINE && deadline_ms <= command_past_ms(ctx);
     if (!reserve_deadlines(ctx, entry, first, count, deadline_ms)) return;
-    reply_array(ctx->reply, (uint64_t)count);
-    hash_drop_due_together(ctx, entry, first, count);
+    if (removes) { /* a repeated field then gets a null, so the reply is no larger than the hash */
+        reply_array(ctx->reply, (uint64_t)count);
+        hash_drop_due_together(ctx, entry, first, count);
+    } else if (!hash_reply_fields(ctx, entry, first, count)) {
+        mutate_release(ctx->env);
+        return;
+    }
     if (entry->item) mutate_hash_prepare_deadlines(entry);
     bool changed = false;
     for (int i = first; i < first + count; i++) {
         struct hash_field field;
-        if (!hash_get(ctx, entry, ctx->argv[i], &field)) {
-            reply_null(ctx->reply);
-            continue;
-        }
-        hash_reply_value(ctx->reply, &entry->value, &field);
+        if (removes) hash_reply_field(ctx, entry, ctx->argv[i]);
+        if (!hash_get(ctx, entry, ctx->argv[i], &field)) continue;
         changed |= deadline_ms != field.deadline_ms;
         if (deadline_ms != HASH_NO_DEADLINE)
             expire_field(ctx, entry, ctx->argv[i], deadline_ms, ALWAYS);
         else if (field.deadline_ms != HASH_NO_DEADLINE)
             CHECK(mutate_hash_expire(entry, ctx->argv[i], HASH_NO_DEADLINE) == VALUE_OK);
     }
-    const char *event = deadline_ms == HASH_NO_DEADLINE       ? "hpersist"
-                        : deadline_ms <= command_past_ms(ctx) ? "hdel"
-                                                              : "hexpire";
+    const char *event = deadline_ms == HASH_NO_DEADLINE ? "hpersist" : removes ? "hdel" : "hexpire";
     if (changed) entry_notify_taken(entry, CONFIG_EVENT_HASH, event);
     mutate_release(ctx->env);
 }
@@ -324,19 +320,10 @@ void cmd_hgetex(struct command_context *ctx)
         return;
     }
     if (!parse_fields(ctx, at, end, positive_error, &count)) return;
-    if (timed || persist) {
+    if (timed || persist)
         get_and_expire(ctx, &entry, at + 2, count, deadline_ms);
-        return;
-    }
-    reply_array(ctx->reply, (uint64_t)count);
-    hash_drop_due_together(ctx, &entry, at + 2, count);
-    for (int i = 0; i < count; i++) {
-        struct hash_field field;
-        if (hash_get(ctx, &entry, ctx->argv[at + 2 + i], &field))
-            hash_reply_value(ctx->reply, &entry.value, &field);
-        else
-            reply_null(ctx->reply);
-    }
+    else
+        hash_reply_fields(ctx, &entry, at + 2, count);
 }
 
 /* ---- HSETEX ---- */

@@ -2,6 +2,7 @@
  * settled on the way. Compared with a real Redis by test/blackbox/commands/stream_group_test.py. */
 #include "command/stream/stream.h"
 #include "base/mutant.h"
+#include "command/room.h"
 #include "store/mutate/mutate_group.h"
 
 struct claim {
@@ -110,6 +111,22 @@ static bool parse_option(struct command_context *ctx, int *index, struct claim *
     return false;
 }
 
+/* Only repeated IDs can make the reply larger than the stream. Replies if there is no room for that. */
+static bool has_room_for_reply(struct command_context *ctx, const struct claim *claim, int ids_end)
+{
+    struct stream_id id;
+    struct stream_entry found;
+    uint64_t bytes = 0;
+    for (int i = 5; i < ids_end && !claim->just_id; i++) {
+        CHECK(stream_id_parse(ctx->argv[i], 0, &id, NULL));
+        if (stream_find(&claim->entry.value, id, &found)) bytes += found.fields.len;
+    }
+    if (command_has_room(ctx, bytes) || bytes - command_room_bytes(ctx) <= entry_memory(&claim->entry))
+        return true;
+    command_out_of_memory(ctx);
+    return false;
+}
+
 static void claim_listed(struct command_context *ctx, struct claim *claim, int ids_end)
 {
     struct stream_id id;
@@ -143,7 +160,7 @@ void cmd_xclaim(struct command_context *ctx)
         return;
     }
     claim.delivered_ms = time_ms < 0 || time_ms > ctx->now_ms ? ctx->now_ms : time_ms;
-    if (!begin(ctx, &claim, (uint64_t)(ids_end - 5))) return;
+    if (!has_room_for_reply(ctx, &claim, ids_end) || !begin(ctx, &claim, (uint64_t)(ids_end - 5))) return;
     if (stream_id_compare(last_id, claim.group->last_id) > 0) {
         claim.group->last_id = last_id;
         claim.changes++;

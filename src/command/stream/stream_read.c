@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include "base/mutant.h"
 #include "store/hidden.h"
+#include "store/keyspace.h"
 #include "store/mutate/mutate_group.h"
 #include "types/stream_idle.h"
 
@@ -25,6 +26,8 @@ struct read {
     int64_t idle_ms;               /* with `claims` */
     struct stream_idle *idle;      /* room for a search in any of the groups */
     size_t idle_room;
+    int64_t repeated_bytes;   /* see has_room_for_repeats() */
+    struct bitmap256 counted; /* the partitions in that sum */
 };
 
 /* ---- arguments ---- */
@@ -507,6 +510,19 @@ static bool reserve_search(struct read *read, uint64_t pending)
     return read->idle != NULL;
 }
 
+/* A stream that is listed again can give its pending entries again. Distinct streams are no larger than their
+ * partitions, so all that exceeds those is repeated. */
+static bool has_room_for_repeats(struct command_context *ctx, struct read *read, const struct entry *entry)
+{
+    const unsigned id = entry->partition->id;
+    if (!bitmap_has(&read->counted, id))
+        KEYSPACE_EACH_IN(each, ctx->partitions, id, id + 1)
+            read->repeated_bytes -= (int64_t)partition_memory(each);
+    bitmap_add(&read->counted, id);
+    read->repeated_bytes += (int64_t)entry_memory(entry);
+    return read->repeated_bytes <= 0 || command_has_room(ctx, (uint64_t)read->repeated_bytes);
+}
+
 /* Memory for all that may be delivered and for a new consumer. Replies if there is none. */
 static bool reserve(struct command_context *ctx, struct read *read, int i, struct opened *opened)
 {
@@ -518,8 +534,9 @@ static bool reserve(struct command_context *ctx, struct read *read, int i, struc
     bool keeps_new = any_new && (!read->noack || ctx->env->peers);
     if (count > read->count) count = read->count;
     if (!any_late && !keeps_new) count = 0;
-    bool has_room = true;
-    if (UNLIKELY(read->claims)) {
+    const bool may_repeat = read->streams > 1 && (!only_new || read->claims);
+    bool has_room = !may_repeat || has_room_for_repeats(ctx, read, entry);
+    if (UNLIKELY(read->claims) && has_room) {
         uint64_t pending = opened->group->pending.count;
         if (read->streams > 1) pending += stream_count(&entry->value); /* a key may be listed twice */
         count += pending < read->count ? pending : read->count;

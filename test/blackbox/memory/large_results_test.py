@@ -61,6 +61,36 @@ def repeats_and_products(t):
 
 
 @suite.test
+def repeats_in_writes(t):
+    many, read = 20000, ('XREADGROUP', 'GROUP', 'g', 'other')
+    setup = [('HSET', 'h', 'f', TEXT), ('HEXPIRE', 'h', 10 ** 6, 'FIELDS', 1, 'f'), ('XADD', 'x', '1-1', 'f', TEXT),
+             ('XGROUP', 'CREATE', 'x', 'g', 0), (*read, 'STREAMS', 'x', '>')]
+    fields = 'FIELDS', many, *['f'] * many
+    c = check_harmless(t, setup, *(('HGETEX', 'h', *option, *fields) for option in ((), ('EX', 100), ('PERSIST',))),
+                       (*read, 'STREAMS', *['x'] * many, *[0] * many),
+                       (*read, 'CLAIM', 0, 'STREAMS', *['x'] * many, *['>'] * many),
+                       ('XCLAIM', 'x', 'g', 'c', 0, *['1-1'] * many))
+    true(c('HTTL', 'h', 'FIELDS', 1, 'f')[0] > 100, 'the deadline has stayed')
+    (_, consumer, _, deliveries), = c('XPENDING', 'x', 'g', '-', '+', 10)
+    equal((consumer, deliveries), (b'other', 1))
+    equal(len(c('XCLAIM', 'x', 'g', 'c', 0, *['1-1'] * many, 'JUSTID')), many)
+    equal(list(c('HGETEX', 'h', 'PXAT', 1, *fields)), [TEXT.encode()] + [None] * (many - 1))
+
+
+@suite.test
+def pending_entries_without_repeats_are_not_refused(t):
+    c, ids = t.start(['--maxmemory', '24mb']).conn(timeout=300), ['1-%d' % i for i in range(1, 601)]
+    for key in 'x', 'y':
+        c.pipeline([('XADD', key, each, 'f', TEXT) for each in ids])
+        c('XGROUP', 'CREATE', key, 'g', 0)
+    c('CONFIG', 'SET', 'maxmemory', '20mb')
+    for start in '>', 0:
+        streams = c('XREADGROUP', 'GROUP', 'g', 'c', 'STREAMS', 'x', 'y', start, start)
+        equal([len(entries) for _, entries in streams], [600, 600])
+    equal(len(c('XCLAIM', 'x', 'g', 'other', 0, *ids)), 600)
+
+
+@suite.test
 def working_memory(t):
     check_harmless(t, [('SET', 'a', TEXT[:8000])], ('LCS', 'a', 'a'))
 
