@@ -13,6 +13,7 @@
 #include "base/mark.h"
 #include "base/mutant.h"
 #include "command/exec_conditions.h"
+#include "command/room.h"
 
 static void end(struct shard *shard, struct session *session)
 {
@@ -219,12 +220,25 @@ static bool run_queued(struct shard *shard, struct session *session, const struc
     return true;
 }
 
+/* After a command, if all so far were reads. Their replies may take the room, beside the largest one. */
+static bool replies_have_room(struct shard *shard, struct session *session, size_t largest_bytes)
+{
+    const struct session_queued *last = &session->multi.items[session->multi.next];
+    const size_t bytes = reply_len(&session->out) - session->multi.reply_start;
+    if (LIKELY(bytes <= largest_bytes + ROOM_UNCHECKED_BYTES)) return true;
+    dispatch_context(shard, session, last->command, last->argv, last->argc);
+    return command_has_room(&shard->ctx, bytes - largest_bytes);
+}
+
 bool exec_run(struct shard *shard, struct session *session, const struct slice *argv, int argc)
 {
     struct session_multi *multi = &session->multi;
     clients_provide_buffer(shard, session);
     struct reply *reply = &session->out;
     bool silent = session->flags & (SESSION_REPLY_OFF | SESSION_REPLY_SKIP);
+    /* Once a command may have had an effect, the transaction has to run whole. */
+    bool may_abort = !multi->is_decided && !(multi->running && multi->lacked_flags & COMMAND_READONLY);
+    bool has_room = true;
     reply->resp = session->resp;
     if (multi->running) {
         take_back(session, reply);
@@ -251,18 +265,29 @@ bool exec_run(struct shard *shard, struct session *session, const struct slice *
     int64_t turn_us = set_time(shard, multi->now_us);
     bool is_unit = shard->env.record_unit_end != NULL;
     if (is_unit) mutate_unit_begin(&shard->env);
-    for (; multi->next < multi->count; multi->next++) {
+    size_t largest_bytes = reply_len(reply) - multi->reply_start;
+    for (; has_room && multi->next < multi->count; multi->next++) {
+        const size_t before = reply_len(reply);
         if (!run_queued(shard, session, &multi->items[multi->next])) {
             suspend(shard, session, reply, turn_us);
             return false;
         }
+        if (reply_len(reply) > before + largest_bytes) largest_bytes = reply_len(reply) - before;
+        if (!(multi->items[multi->next].command->flags & COMMAND_READONLY)) may_abort = false;
+        has_room = !may_abort || replies_have_room(shard, session, largest_bytes);
         /* A write's reply is never cut, but here many of them may come together. */
         bool is_too_long = shard->reply_limit && reply_size(reply) > shard->reply_limit;
         if (UNLIKELY(reply->failed || is_too_long)) drop_replies(session, reply);
     }
     if (UNLIKELY(reply->failed)) drop_replies(session, reply); /* there may be no command */
     reply->failed = multi->cut;
-    reply_close_array(reply, multi->reply_start, multi->count + multi->more);
+    if (LIKELY(has_room)) {
+        reply_close_array(reply, multi->reply_start, multi->count + multi->more);
+    } else {
+        reply_take_back(reply, multi->reply_start);
+        reply_error(reply, "EXECABORT Transaction discarded because of: OOM its replies cannot fit");
+        count_failure(shard, reply);
+    }
     if (is_unit) mutate_unit_end(&shard->env);
     tell(shard, session, reply, argv);
     set_time(shard, turn_us);

@@ -6,6 +6,7 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster  # noqa: E402
 from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
+from homes import homed, wait_home  # noqa: E402
 from peaks import check_peak  # noqa: E402
 
 suite = Suite('large-results')
@@ -88,6 +89,46 @@ def pending_entries_without_repeats_are_not_refused(t):
         streams = c('XREADGROUP', 'GROUP', 'g', 'c', 'STREAMS', 'x', 'y', start, start)
         equal([len(entries) for _, entries in streams], [600, 600])
     equal(len(c('XCLAIM', 'x', 'g', 'other', 0, *ids)), 600)
+
+
+def check_aborted(c, *commands):
+    kind, text = c.pipeline([('MULTI',), *commands, ('EXEC',)])[-1]
+    true(kind == '-' and text.startswith(b'EXECABORT') and b'OOM' in text, '%.80r' % (text,))
+
+
+@suite.test
+def the_replies_of_a_transaction(t):
+    server = t.start(CACHE)
+    c, reads = server.conn(timeout=300), [('GET', 0)] * 10000
+    fill(c, LIMIT_MB * 3 // 4)
+    check_aborted(c, *reads)
+    check_aborted(c, ('DBSIZE',), *reads)
+    check_aborted(c, *reads, ('DEL', 0))
+    equal((c('EXISTS', 0), server.info()['evicted_keys']), (1, '0'))
+    check_peak(server, 'transactions', limit_mb=LIMIT_MB)
+    replies = c.pipeline([('MULTI',), ('SET', 'a', 1), *reads[:2000], ('SET', 'b', 1), ('EXEC',)])[-1][1]
+    equal(replies, (('+', b'OK'), *[('$', TEXT.encode())] * 2000, ('+', b'OK')), 'after a write it runs whole')
+
+
+@suite.test
+def a_transaction_takes_one_large_value_out(t):
+    c = t.start(['--maxmemory', '24mb']).conn(timeout=300)
+    for _ in range(14):
+        c('RPUSH', 'jobs', *[TEXT] * 100)
+    length, jobs, removed = c.pipeline([('MULTI',), ('LLEN', 'jobs'), ('LRANGE', 'jobs', 0, -1), ('DEL', 'jobs'),
+                                        ('EXEC',)])[-1][1]
+    equal((length[1], len(jobs[1]), removed[1]), (1400, 1400, 1))
+
+
+@suite.test
+def the_replies_of_a_forwarded_transaction(t):
+    with homed(t, 2, *CACHE, keys='*') as cluster:
+        home = wait_home(cluster)
+        c = cluster.nodes[3 - home].conn(timeout=300)
+        fill(c, LIMIT_MB * 3 // 4)
+        check_aborted(c, *[('GET', 0)] * 10000, ('DEL', 0), ('CLIENT', 'SETNAME', 'late'))
+        equal([c('EXISTS', 0), c('CLIENT', 'GETNAME')], [1, None])
+        check_peak(cluster.nodes[home], 'a forwarded transaction', LIMIT_MB // 4, LIMIT_MB)
 
 
 @suite.test
