@@ -86,9 +86,8 @@ static const char *reason_to_refuse(struct shard *shard, const struct command *c
         return command_unmerged;
     if (UNLIKELY(shard->ctx.served != NULL) && !is_served(shard, command, argv, argc))
         return command_not_served;
-    if (eval->memory_is_full && (!eval->wrote || MUTANT(script_refused_midway)) &&
-        command->flags & COMMAND_DENYOOM)
-        return EVAL_OOM;
+    const bool is_full = eval->memory_is_full && (!eval->wrote || MUTANT(script_refused_midway));
+    if ((is_full || eval->overflows) && command->flags & COMMAND_DENYOOM) return EVAL_OOM;
     if (UNLIKELY(shard->misconf != NULL) && !eval->wrote && command->flags & COMMAND_WRITE)
         return shard->misconf;
     if (UNLIKELY(shard->gates) && !eval->wrote && command->flags & COMMAND_WRITE) {

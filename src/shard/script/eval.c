@@ -72,6 +72,19 @@ void eval_stand_still(struct shard *shard, enum session_block why)
     eval->looks = 0;
 }
 
+/* Programs rely on a script not failing halfway when memory is full. So it is stopped only once no eviction
+ * could keep what it has added. Its partitions are counted when it ends. */
+static bool has_added_too_much(const struct shard *shard)
+{
+    const struct eval *eval = shard->eval;
+    int64_t bytes = 0;
+    KEYSPACE_EACH(partition, shard->node->partitions)
+        if (bitmap_has(&eval->touched, partition->id))
+            bytes += (int64_t)(partition_memory(partition) - partition->counted_bytes);
+    return bytes > 0 && (uint64_t)bytes > shard->config.maxmemory_bytes &&
+           !command_has_room(&eval->ctx, (uint64_t)bytes);
+}
+
 void eval_look(void *context)
 {
     struct shard *shard = context;
@@ -79,6 +92,7 @@ void eval_look(void *context)
     int64_t took_us = io_monotonic_us(shard->io) - eval->slice_us;
     if (++eval->looks < LIMIT(script_looks) && took_us < EVAL_SLICE_US) return;
     MARK("eval.gives_way");
+    eval->overflows = eval->wrote && has_added_too_much(shard);
     do {
         eval->awaits_disk = sinks_are_behind(shard);
         eval_stand_still(shard, SESSION_WAITS_SCRIPT);
@@ -209,7 +223,7 @@ static bool begin(struct shard *shard, struct session *session, const struct com
     eval->ctx.reply = &session->out;
     eval->touched = (struct bitmap256){0};
     eval->memory_is_full = shard->config.maxmemory_bytes && shard->memory_is_full;
-    eval->wrote = eval->has_paused = eval->awaits_disk = false;
+    eval->wrote = eval->overflows = eval->has_paused = eval->awaits_disk = false;
     eval->looks = 0;
     eval->now_us = shard->now_us;
     shard->script_told_us = 0;

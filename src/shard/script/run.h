@@ -55,6 +55,7 @@ struct eval {
     struct session_unit unit;      /* ... and what the log has to hear of it */
     bool memory_is_full;           /* was, before it began */
     bool wrote, has_paused;
+    bool overflows;    /* at its last pause it had added more than maxmemory */
     bool awaits_disk;  /* it pauses until the sinks have caught up */
     bool is_announced; /* node->script describes this script */
     uint8_t db, block; /* the session's, before it; why it stands still */

@@ -132,6 +132,18 @@ def the_replies_of_a_forwarded_transaction(t):
 
 
 @suite.test
+def a_script_stops_once_it_has_added_more_than_maxmemory(t):
+    c = t.start(['--maxmemory', '16mb']).conn(timeout=300)
+    loop = "for i = 1, ARGV[2] do redis.call('RPUSH', KEYS[1], ARGV[1]) end"
+    for _ in range(3):  # the last run is confined
+        check_refused(c, ('EVAL', loop, 1, 'list', TEXT, 20000))
+        true(c('LLEN', 'list') * len(TEXT) > 15 * MB, 'it has kept its writes')
+        c('FLUSHALL', 'SYNC')
+    fill(c, 13)
+    equal([c('EVAL', loop, 1, 'list', TEXT, 900), c('LLEN', 'list')], [None, 900], 'a smaller one runs whole')
+
+
+@suite.test
 def working_memory(t):
     check_harmless(t, [('SET', 'a', TEXT[:8000])], ('LCS', 'a', 'a'))
 
