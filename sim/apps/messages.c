@@ -333,6 +333,19 @@ static void check_writes_survive(struct run *run)
     }
 }
 
+static void check_subscribing_is_prompt(struct subscriber *subscriber)
+{
+    struct app *app = &subscriber->app;
+    struct run *run = app->process->run;
+    if (!app->caller || !app_open(app, app->process, hear)) return;
+    app_say(app, "SUBSCRIBE quiet");
+    for (int ms = 0; app->caller && app->pending; ms += 5) {
+        if (ms > DELIVER_MS)
+            run_abort(run, ORACLE_LISTEN, "without any fault, SUBSCRIBE waits on node %d", app->process->id);
+        run_wait(run, 5);
+    }
+}
+
 /* A last message from each node shows whether the subscribers have had all before it. */
 static void at_rest(struct run *run)
 {
@@ -347,6 +360,8 @@ static void at_rest(struct run *run)
     }
     FOR_RUNNING(process, run) check_none_missing(&messages_of(run)->subscribers[process->index]);
     if (run->plan.settings.home) check_writes_survive(run);
+    if (run->plan.settings.home != HOME_ALL) return;
+    FOR_RUNNING(process, run) check_subscribing_is_prompt(&messages_of(run)->subscribers[process->index]);
 }
 
 static bool applies(const struct plan *plan)

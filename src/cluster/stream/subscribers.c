@@ -4,7 +4,7 @@
  *
  *     LINK_SUBSCRIBERS   alias | entry ...        entry:  kind u8 | count | name;  or RESTART
  *
- * An origin ends a message with VERSION | version if the peer then has all its counts.
+ * A message ends with VERSION | version if the peer then has all counts of an origin that has not ended.
  * The peer names that in its answers to syncs, by which a subscription is confirmed (forward/messages.c).
  *
  * A copy is dropped when its route ends, and hidden while a relay brings no news of its origin. */
@@ -51,7 +51,7 @@ void subscribers_send(struct cluster_link *link, struct link_follow *follow)
     write_alias(&link->out, follow->log->alias);
     const uint64_t version =
         counts_read(follow->subscribers, &(struct counts_reader){&writer, write_restart, write_entry});
-    if (version) {
+    if (version && cluster_is_current(link->thread, follow->log)) {
         write_byte(&link->out, VERSION);
         write_varint(&link->out, version);
     }
@@ -88,7 +88,8 @@ static void subscribers_take(struct cluster_link *link, struct reader *reader)
         }
         if (kind == VERSION) {
             const uint64_t version = read_varint(reader);
-            atomic_store(&t->shared->nodes[log->node].subscribers_version, version);
+            if (cluster_is_current(t, log))
+                atomic_store(&t->shared->nodes[log->node].subscribers_version, version);
             if (log->subscribers.is_whole) counts_set_version(counts, log->origin, version);
             continue;
         }

@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/glob.h"
 #include "base/hash.h"
+#include "base/mutant.h"
 #include "io/mutex.h"
 #include "shard/pubsub/notify.h"
 
@@ -417,6 +418,8 @@ void counts_set_version(struct subscriber_counts *counts, uint64_t origin, uint6
     io_mutex_lock(&counts->mutex);
     struct count_table *table = find_table(counts, origin);
     if (table) table->version = version;
+    for (struct counts_cursor *cursor = table ? table->cursors : NULL; cursor; cursor = cursor->next)
+        atomic_store(&cursor->is_due, true);
     io_mutex_unlock(&counts->mutex);
 }
 
@@ -501,8 +504,9 @@ uint64_t counts_read(struct counts_cursor *cursor, const struct counts_reader *r
     }
     atomic_store(&cursor->is_due, cursor->unread[LIST_LIVE] || cursor->unread[LIST_REMOVED]);
     trim(cursor->counts, cursor->table);
-    const bool has_all = cursor->table == &cursor->counts->own && !counts_are_due(cursor);
-    const uint64_t version = has_all ? counts_version(cursor->counts) : 0;
+    const bool is_own = cursor->table == &cursor->counts->own;
+    const uint64_t version = is_own ? counts_version(cursor->counts) : cursor->table->version;
+    const bool has_all = !counts_are_due(cursor) && (is_own || !MUTANT(relay_omits_counts_version));
     io_mutex_unlock(&cursor->counts->mutex);
-    return version;
+    return has_all ? version : 0;
 }

@@ -74,7 +74,7 @@ struct counts_reader {
     void (*restart)(void *context); /* forget all that has come before; only as the first call */
     bool (*entry)(void *context, enum topic_kind kind, struct slice name, uint64_t count); /* false: enough */
 };
-/* Passes on what has changed since the last call. If that was all of the own table, it returns the
+/* Passes on what has changed since the last call. If that was all of a whole table, it returns the
  * counts_version() that the reader now has, and otherwise 0. */
 uint64_t counts_read(struct counts_cursor *cursor, const struct counts_reader *reader);
 
