@@ -279,6 +279,7 @@ struct cluster {
     _Atomic uint64_t copied_bytes;      /* of these copies */
     _Atomic uint64_t first_exchange;    /* receivers with a lower number are cancelled */
     _Atomic uint64_t joinable_exchange; /* tied exchanges up to this number may join (repair/pass.c) */
+    struct shared_bitmap tied_joins;    /* ... and these partitions have yet to */
     _Atomic bool has_full_lane;         /* a shard's writes wait for the next frame */
     _Atomic uint64_t credit_limit;      /* writes wait from these `spent_bytes` on (stream/credit.c); or 0 */
     _Atomic uint64_t common_position;   /* of this origin: all members have had it at some time */

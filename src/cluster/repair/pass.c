@@ -382,6 +382,7 @@ static void join_tied(struct cluster_thread *t)
     atomic_store(&t->shared->joinable_exchange, t->exchanges);
     /* The next report then waits for all these joins, so that it names all of the operation for others. */
     shared_merge(&t->shared->changed, pass->staged);
+    shared_merge(&t->shared->tied_joins, pass->staged);
     cluster_visit(t, pass->staged);
     ties_release(t, log, position); /* a visit joins before it applies or drops anything */
     credit_end_pause(pass->link);

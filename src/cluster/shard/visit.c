@@ -150,6 +150,7 @@ enum peers_progress peers_visit(struct peers_shard *own, unsigned p, int64_t unt
     take_letters(own, part);
     const bool is_exchanging = shared_has(&cluster->exchanging, p);
     if (UNLIKELY(is_exchanging)) progress = peers_repair(own, p, until_us);
+    if (UNLIKELY(shared_has(&cluster->tied_joins, p))) shared_drop(&cluster->tied_joins, p);
     if (UNLIKELY(shared_has(&cluster->spread.drops, p))) progress = peers_drop(own, p);
     const enum peers_progress applied = part->receiver ? PEERS_IDLE : peers_apply(own, p, until_us);
     if (UNLIKELY(drop_round != part->drop_round) && applied != PEERS_MORE) {
@@ -305,6 +306,14 @@ static void visit_all(struct peers_shard *own, struct bitmap256 todo)
     }
 }
 
+/* Tied partitions are merged one at a time. In turns, each would stay locked until all were done. */
+static struct bitmap256 find_later_joins(const struct peers_shard *own)
+{
+    const struct bitmap256 joins = shared_load(&own->cluster->tied_joins);
+    const struct bitmap256 later = bitmap_without(joins, own->pinned);
+    return bitmap_covers(later, joins) ? (struct bitmap256){0} : later;
+}
+
 void peers_visit_some(struct shard *shard)
 {
     struct peers_shard *own = peers_state(shard);
@@ -331,6 +340,7 @@ void peers_visit_some(struct shard *shard)
         todo = bitmap_and(todo, own->pinned);
         own->due_us = backpressure_retry_us(shard);
     }
+    if (UNLIKELY(!bitmap_is_empty(&own->pinned))) todo = bitmap_without(todo, find_later_joins(own));
     visit_all(own, bitmap_and(todo, share));
     exchanging = bitmap_or(bitmap_and(shared_load(&cluster->exchanging), share), own->pinned);
     if (!bitmap_is_empty(&exchanging) && own->poll_us < own->due_us) own->due_us = own->poll_us;
