@@ -251,7 +251,7 @@ static void take_parcels(struct cluster_thread *t)
 bool repair_ignores_moves(const struct cluster_thread *t)
 {
     if (atomic_load(&t->shared->protocol) < PROTOCOL_0_6 || causal_has_served(t)) return true;
-    return t->spread.has_started ? !bitmap_covers(t->spread.serves, t->spread.takes) : !t->began_with_data;
+    return !t->is_resuming && !(t->spread.has_started && bitmap_covers(t->spread.serves, t->spread.takes));
 }
 
 /* False: no memory. */

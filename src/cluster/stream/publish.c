@@ -235,7 +235,7 @@ static void end_round(struct cluster_thread *t)
     t->own->report = report;
     t->spread.is_due |= t->spread.is_partial || is_first;
     for (unsigned p = 0; is_first && p < PARTITION_COUNT; p++)
-        t->began_with_data |= report->parts[p].seen.len > 0;
+        t->is_resuming |= report->parts[p].seen.len > 0;
     if (is_first) cluster_load_table(t); /* every partition has been visited, and takes changes now */
 }
 
