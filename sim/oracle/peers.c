@@ -446,6 +446,11 @@ void peers_look_at(struct process *process)
 
 /* ---- the end ---- */
 
+bool peers_need_slow_comparison(const struct run *run)
+{
+    return run->peers->clock.lost_queue_us && !bitmap_is_empty(&run->peers->evicted);
+}
+
 bool peers_await_network(const struct run *run)
 {
     for (int i = 0; i < run->plan.nodes; i++) {

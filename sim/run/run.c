@@ -545,7 +545,7 @@ static void await_peers(struct run *run, bool (*are_done)(struct run *run, char 
                         const char *when)
 {
     char what[1200] = "";
-    int64_t end = run_now_us(run) + HEAL_US;
+    int64_t end = run_now_us(run) + HEAL_US * (peers_need_slow_comparison(run) ? 3 : 1);
     bool done = false, may_calm = !run->healing;
     while (goes_on(run) && !done && run_now_us(run) < end) {
         for (int64_t next = run_now_us(run) + LOOK_US; goes_on(run) && run_now_us(run) < next;)
