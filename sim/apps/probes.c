@@ -234,6 +234,14 @@ static bool awaits_slow_link(struct run *run, int64_t since_us)
                            !is_overdue(run, since_us - transfer_us(run, nemesis->ordinary_kb)));
 }
 
+/* Each batch of the fill overflows so small a backlog, and flow control does not react to so few bytes. */
+static bool awaits_constant_repairs(struct run *run, int64_t since_us)
+{
+    const struct settings *s = &run->plan.settings;
+    return run_exempts(run, EXEMPT_MAJORITY_CAUSES,
+                       s->causal && s->full && s->backlog_kb < 32 && probes_of(run)->lagged_us > since_us);
+}
+
 static void check_majority(struct run *run, int64_t since_us)
 {
     const int64_t served_us = probes_of(run)->home_served_us;
@@ -241,7 +249,7 @@ static void check_majority(struct run *run, int64_t since_us)
     if (run->plan.is_causal) note_lag(run);
     if (!majority || run_exempts(run, EXEMPT_MAJORITY_LOST, home_is_lost(run))) return;
     run->result.counts.checked[ORACLE_MAJORITY]++;
-    if (served_us < since_us && !awaits_slow_link(run, since_us))
+    if (served_us < since_us && !awaits_slow_link(run, since_us) && !awaits_constant_repairs(run, since_us))
         run_fail(run, ORACLE_MAJORITY, NULL,
                  "no write to a home key has succeeded for %d s, though the nodes %#" PRIx64
                  " were sound and linked; the last home was node %d",
