@@ -446,7 +446,7 @@ void peers_look_at(struct process *process)
 
 /* ---- the end ---- */
 
-bool peers_need_slow_comparison(const struct run *run)
+bool peers_compare_slowly(const struct run *run)
 {
     return run->peers->clock.lost_queue_us && !bitmap_is_empty(&run->peers->evicted);
 }

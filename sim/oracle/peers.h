@@ -37,7 +37,7 @@ bool peers_can_be_read(const struct process *process,
 /* A new node cannot start before its bucket or its seeds have answered, which the network's faults may delay. */
 bool peers_await_network(const struct run *run);
 /* Caches have lost queued deletions. Only anti-entropy finds those keys, and it compares caches slowly. */
-bool peers_need_slow_comparison(const struct run *run);
+bool peers_compare_slowly(const struct run *run);
 
 /* Conditions to wait for. While one is false, `what` says why. */
 bool peers_serve(struct run *run, char *what, size_t size); /* and each knows all as members */

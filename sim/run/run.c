@@ -545,7 +545,9 @@ static void await_peers(struct run *run, bool (*are_done)(struct run *run, char 
                         const char *when)
 {
     char what[1200] = "";
-    int64_t end = run_now_us(run) + HEAL_US * (peers_need_slow_comparison(run) ? 3 : 1);
+    const bool is_slow = are_done == peers_agree && peers_compare_slowly(run);
+    const int64_t wait_us = HEAL_US * (is_slow ? run->plan.nodes : 1);
+    int64_t end = run_now_us(run) + wait_us;
     bool done = false, may_calm = !run->healing;
     while (goes_on(run) && !done && run_now_us(run) < end) {
         for (int64_t next = run_now_us(run) + LOOK_US; goes_on(run) && run_now_us(run) < next;)
@@ -558,7 +560,7 @@ static void await_peers(struct run *run, bool (*are_done)(struct run *run, char 
     }
     if (!done)
         run_fail(run, ORACLE_PEERS, NULL, "%s: %s after %lld s", when, what,
-                 (long long)(HEAL_US / SECOND_US));
+                 (long long)(wait_us / SECOND_US));
 }
 
 /* Before the clients come all nodes are one cluster. */
