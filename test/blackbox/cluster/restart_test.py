@@ -3,6 +3,7 @@
 
     WEFT_RESTARTS=200 WEFT_RESTART_SEED=7 test/blackbox/cluster/restart_test.py"""
 import os
+import pathlib
 import random
 import shutil
 import sys
@@ -357,6 +358,12 @@ def a_return_does_not_wait_for_the_dead(t):
         wait_for(lambda: values(cluster), {b'n': b'1'})
 
 
+def has_recorded_its_copies(server):
+    """A new node stores that in the background. Until then, a restart makes it wait for all members."""
+    record = pathlib.Path(server.dir, 'weft-data', 'partitions')
+    return record.exists() and record.read_bytes()[33:65] == bytes(32)      # no partition is incomplete
+
+
 @suite.test
 def a_node_that_was_cut_off_while_the_others_restarted_merges(t):
     with Cluster(t, 3, DURABLE) as cluster:
@@ -364,6 +371,7 @@ def a_node_that_was_cut_off_while_the_others_restarted_merges(t):
         cluster.network.isolate(3)
         run(cluster, 3, 'INCR n', 'SET its 3')
         for node in 1, 2:
+            wait_until(lambda: has_recorded_its_copies(cluster.nodes[node]), 30, 'it has recorded its copies')
             end(cluster.nodes[node], False)
         at_once(lambda node: cluster.nodes[node].start(), [1, 2])
         run(cluster, 2, 'INCRBY n 100', 'DEL deleted')
