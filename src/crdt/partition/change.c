@@ -296,6 +296,23 @@ static bool leaves_its_dot(const struct change *change)
            (change->cell && change->scope == CHANGE_ADDS && change->cell->expiry.dot == change->dot);
 }
 
+static bool writes_element(const struct change *change)
+{
+    return change->scope <= CHANGE_RUNS && change->type != ITEM_STRING &&
+           !cell_type_of(change->type)->removes_silently && change_own_entry(change);
+}
+
+static bool shows_newer_string(struct open_key *k, uint64_t dot)
+{
+    struct cell cell;
+    if (!key_shows(k, ITEM_STRING)) return false;
+    cell_init(&cell, k->crdt->origins);
+    cells_get(k, ITEM_STRING, SLICE(""), &cell, &(struct shown){0});
+    const bool is_newer = !cell.failed && dot_is_before(k->crdt->origins, dot, show_newest_dot(&cell));
+    cell_free(&cell);
+    return is_newer;
+}
+
 void change_join(struct open_key *k, const struct vector *known, const struct change *change,
                  const struct vector *their_seen, struct cell *mine)
 {
@@ -308,6 +325,12 @@ void change_join(struct open_key *k, const struct vector *known, const struct ch
     enum cells_which edited = needs_all_cells(k, change)
                                   ? cells_concerned(k, change->scope == CHANGE_KEY, change->type)
                                   : CELLS_NONE;
+    /* While a string competes with a collection, writing each element must not visit all the others. */
+    if (UNLIKELY(edited) && !k->store_leads && known == &k->crdt->seen && writes_element(change)) {
+        k->keeps_type = key_shows(k, change->type) || shows_newer_string(k, change->dot);
+        if (key_shows(k, ITEM_STRING) && key_hidden_cells(k) == k->note.entries[change->type])
+            edited = CELLS_INLINE | CELLS_STRING;
+    }
     if (change->scope == CHANGE_KEY) k->names_cells = false;
     if (UNLIKELY(k->removal != NULL) && removal_join_at_once(k, change, their_seen)) edited = CELLS_STRING;
     if (edited) cells_edit(k, edited, remove_seen, &joining);

@@ -276,6 +276,7 @@ struct open_key {
     bool is_counted;    /* as its stored metadata says: it is among the counters of crdt->flush_index */
     bool names_cells;   /* the watchers have been told of each cell that has changed */
     bool has_expected;  /* its value goes to crdt->expected */
+    bool keeps_type;    /* the change that was joined cannot have made another type the newest */
     bool is_incomplete; /* more parts of it are to be loaded */
     bool keeps_expiry;  /* even without entries, since a further slice of a repair may bring some */
     const struct removal *removal; /* of the change that is being joined, or NULL */

@@ -202,7 +202,7 @@ static void begin(struct open_key *k, struct crdt *crdt, struct entry *entry, bo
     k->is_revealing = k->hides_fields = k->is_unsettled = k->arrives = k->gets_only_old = false;
     k->was_hidden = !store_leads && entry->item && item_is_hidden(entry->item);
     k->meeting.mine.dot = k->meeting.theirs.dot = 0;
-    k->checks_all_groups = false;
+    k->checks_all_groups = k->keeps_type = false;
     k->changed_types = 0;
     buffer_clear(&crdt->changed_cells);
     k->store_leads = store_leads;
@@ -283,7 +283,7 @@ static void show(struct open_key *k)
 {
     if (UNLIKELY(k->queued.deleted) && !k->is_incomplete) nested_drop_deleted(k);
     if (k->changed_types && !k->is_incomplete) cells_refresh(k);
-    if (!k->is_incomplete) cells_choose_type(k);
+    if (!k->is_incomplete && !(k->keeps_type && k->entry->item)) cells_choose_type(k);
     if (k->failed || !k->entry->item || item_deadline(k->entry->item) == k->expiry.at_ms) return;
     k->failed = mutate_key_expire(k->entry, k->expiry.at_ms) != VALUE_OK;
 }

@@ -173,7 +173,8 @@ static void put_changed(struct editing *editing)
 void cells_edit(struct open_key *k, enum cells_which which, cells_visit *visit, void *context)
 {
     struct editing editing = {.k = k, .visit = visit, .context = context, .skips_empty = true};
-    CHECK(!(which & CELLS_INLINE) || (!k->store_leads && (which & CELLS_LIVE) == CELLS_LIVE));
+    const enum cells_which shown = key_shows(k, ITEM_STRING) ? CELLS_STRING : CELLS_HIDDEN;
+    CHECK(!(which & CELLS_INLINE) || (!k->store_leads && (which & shown) == shown));
     cells_each(k, which & CELLS_INLINE, edit_cell, &editing);
     editing.skips_empty = false;
     cells_each(k, which & ~CELLS_INLINE, edit_cell, &editing);

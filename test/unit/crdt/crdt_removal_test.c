@@ -161,6 +161,27 @@ static void test_a_receiver_pauses_sooner_in_a_deep_document(void **state)
     world_end();
 }
 
+static void test_elements_beside_a_concurrent_string_do_not_visit_each_other(void **state)
+{
+    for (int is_string_later = 0; is_string_later < 2; is_string_later++) {
+        unsigned pauses = 0;
+        world_begin("a growing set meets a concurrent string", 1, 3, 0);
+        world.skips_verify = true;
+        if (!is_string_later) run(B, "SET k v");
+        FOR_EACH_MEMBER(node) advance_clock(node, now_of(node) + 1000);
+        for (int n = 0; n < MEMBERS; n++) run(A, "SADD k m%d", n);
+        FOR_EACH_MEMBER(node) advance_clock(node, now_of(node) + 1000);
+        if (is_string_later) run(B, "SET k v");
+        crdt_allow_pauses(B->crdt, count_pause, &pauses);
+        deliver(B, A, UINT32_MAX);
+        crdt_allow_pauses(B->crdt, NULL, NULL);
+        assert_in_range(pauses, 0, 4 * MEMBERS / LIMIT(pause_cells));
+        deliver_all();
+        expect_everywhere("TYPE k", is_string_later ? "string" : "set");
+        world_end();
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -171,6 +192,7 @@ int main(void)
         world_test(test_a_key_is_removed_twice_before_any_report),
         world_test(test_a_receiver_pauses_only_if_it_has_to_look),
         world_test(test_a_receiver_pauses_sooner_in_a_deep_document),
+        world_test(test_elements_beside_a_concurrent_string_do_not_visit_each_other),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
