@@ -3,7 +3,6 @@
 
 #include <stdlib.h>
 
-#include "cluster/cluster.h"
 #include "session/session.h"
 #include "shard/inspect.h"
 #include "sim/nemesis/nemesis.h"
@@ -50,7 +49,6 @@ struct leavers {
     } all[LEAVERS];
     struct app admin;
     int64_t pauses_us;
-    int64_t repairing_us; /* when a node last lacked partitions */
 };
 
 static struct leavers *leavers_of(const struct run *run)
@@ -179,8 +177,6 @@ static void on_step(struct process *process, int actor)
     if (!leavers_of(process->run)->count || actor >= SHARDS_MAX || !process->running[actor] ||
         turn_is_open(process, actor))
         return;
-    if (process->node->cluster && atomic_load(&process->node->cluster->partitions_lacking))
-        leavers_of(process->run)->repairing_us = run_now_us(process->run);
     for (const struct session *s = shard_sessions(process->node->shards[actor]); s; s = s->all_next) {
         const enum session_block kind = session_wait(s);
         struct visit *visit = kind ? find_visit(process, s) : NULL;
@@ -198,11 +194,11 @@ static void on_step(struct process *process, int actor)
 static bool may_be_delayed(const struct run *run, const struct visit *visit)
 {
     const int64_t since_us = visit->sent_us - CALM_US;
-    /* Under causal order, a command on home keys waits for a repair, such as that of a large operation. */
+    /* Overload, and the repair that a large operation needs, prolong the waits that outlast their client. */
     const bool has_pieces = run->plan.limits.operation_bytes < LIMIT_MOST(operation_bytes);
-    const bool has_repair = has_pieces || leavers_of(run)->repairing_us >= visit->sent_us;
-    if (has_repair && run->plan.settings.causal && run->plan.settings.home) return true;
-    if (run->plan.settings.full && visit->has_other_waits) return true; /* the fill overloads the nodes */
+    const bool is_slow =
+        run->plan.settings.full || (has_pieces && run->plan.settings.causal && run->plan.settings.home);
+    if (is_slow && visit->has_other_waits) return true;
     if (!nemesis_had_only_cuts(run, since_us)) return true;
     return nemesis_was_cut(run, since_us) &&
            (visit->has_other_waits || run_now_us(run) < visit->left_us + OVERDUE_US + GRACE_US);

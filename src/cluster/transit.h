@@ -32,6 +32,7 @@ struct transit_batch {
     bool is_copy; /* of a request, for a shard that is not its taker */
     /* By the sender's monotonic clock. If it was sent earlier, a silence of the link has held it up. */
     int64_t overdue_before_ms;
+    int64_t late_us; /* monotonic: from then on its causes have held it up; or 0 */
 };
 
 /* Function libraries and scripts (shard/sources.c). */

@@ -1,7 +1,16 @@
 /* Batches: all records that a shard has for one node and lane in an iteration travel as one message. */
 #include "cluster/forward/internal.h"
 
+#include "base/mutant.h"
+
 #define BATCH_BYTES (1 << 20) /* a batch that has reached this takes no more records */
+#define LATE_US     100000    /* a wait for causes that is longer than frames need ends with its client */
+
+/* Such a record needs no causes. Under causal order it begins a batch, where it is taken without waiting. */
+static bool is_departure(enum link_message message, unsigned kind)
+{
+    return message == LINK_REQUESTS && (kind == REQUEST_CANCEL || kind == REQUEST_DEPARTED);
+}
 
 /* ---- sending ---- */
 
@@ -80,7 +89,8 @@ struct buffer *batch_add(struct forward_shard *own, enum link_message kind, cons
         *outbox = (struct forward_outbox){.next = own->outboxes, .kind = kind, .to = *to};
         own->outboxes = outbox;
         begin_batch(own, outbox);
-    } else if (buffer_len(&outbox->bytes) >= BATCH_BYTES || outbox->to.is_large != to->is_large) {
+    } else if (buffer_len(&outbox->bytes) >= BATCH_BYTES || outbox->to.is_large != to->is_large ||
+               (is_departure(kind, first_byte) && causes_apply(own))) {
         send_outbox(own, outbox);
         outbox->to.is_large = to->is_large;
         begin_batch(own, outbox);
@@ -160,12 +170,14 @@ static struct reader records_of(const struct transit_batch *batch)
                            .end = batch->message + batch->len};
 }
 
-static void take_record(struct forward_shard *own, const struct transit_batch *batch,
+static void take_record(struct forward_shard *own, const struct transit_batch *batch, bool is_held,
                         const struct forward_source *source, struct reader *reader)
 {
     const bool is_request = transit_batch_kind(batch) == LINK_REQUESTS;
     const unsigned kind = read_byte(reader);
-    if (kind == RECORD_CAUSES)
+    if (is_held && kind != RECORD_TIME && !is_departure(transit_batch_kind(batch), kind))
+        read_rest(reader);
+    else if (kind == RECORD_CAUSES)
         read_string(reader);
     else if (kind == RECORD_TIME)
         own->is_batch_overdue = (int64_t)source->id < batch->overdue_before_ms;
@@ -179,7 +191,8 @@ static void take_record(struct forward_shard *own, const struct transit_batch *b
         window_take_reply(own, source, kind, reader);
 }
 
-static void take_batch(struct forward_shard *own, const struct transit_batch *batch)
+/* `is_held`: only its departures count now. They count again in their turn, since a request may precede them. */
+static void take_batch(struct forward_shard *own, const struct transit_batch *batch, bool is_held)
 {
     struct forward_source source = {
         .node = batch->node, .lane = transit_batch_lane(batch), .link = batch->link};
@@ -190,10 +203,11 @@ static void take_batch(struct forward_shard *own, const struct transit_batch *ba
     if (batch->node == own->self && source.lane != own->lane) return; /* of a shard that has ended */
     if (batch->link == own->void_links[batch->node]) return;
     own->is_batch_overdue = false;
+    own->is_batch_late = batch->late_us && shard_monotonic_us(own->shard) > batch->late_us;
     own->is_batch_copy = batch->is_copy;
     while (reader_has_more(&reader)) {
         source.id = read_varint(&reader);
-        take_record(own, batch, &source, &reader);
+        take_record(own, batch, is_held, &source, &reader);
     }
     if (reader.failed) break_link(own, batch->node);
 }
@@ -221,12 +235,14 @@ void batch_receive_all(struct forward_shard *own, struct inbox *inbox)
             held_nodes |= forward_bit(batch->node);
             held_bytes += (int64_t)batch->len;
             if (held_bytes > TRANSIT_UNMERGED_BYTES) break_link(own, batch->node);
+            if (!batch->late_us) batch->late_us = shard_monotonic_us(own->shard) + LATE_US;
+            if (!MUTANT(departure_waits_for_causes)) take_batch(own, batch, true);
             at = &batch->letter.next;
             continue;
         }
         *at = batch->letter.next;
         if (pass_on(own, batch)) continue;
-        take_batch(own, batch);
+        take_batch(own, batch, false);
         transit_batch_free(batch);
     }
     own->is_engaged |= own->held != NULL;

@@ -163,7 +163,7 @@ struct forward_window {
     struct forward_client *next_unsealed;
     bool is_sealed, is_parked, is_interrupted;
     bool has_expired;
-    bool is_overdue; /* a silence of the link has held up a reply */
+    bool is_overdue; /* a silence of the link, or missing causes, have held up a reply */
     bool is_idle;    /* its blocked command has taken nothing, and cannot unless an offer is accepted */
     bool is_split;   /* its parked EXEC has commands that run here afterwards */
     bool lists;      /* its KEYS, SCAN or DBSIZE has to wait for the client's writes to home keys */
@@ -219,9 +219,9 @@ struct forward_proxy {
     struct forward_source source;
     bool is_listed, is_running; /* it can be found; it owes a last reply */
     bool is_interrupted, is_handed_back, is_stalled, has_said_blocked;
-    size_t reply_bytes; /* since the last REQUEST_CONTINUE */
-    bool is_paused;
-    bool searches; /* its request is a REQUEST_SEARCH */
+    size_t reply_bytes;      /* since the last REQUEST_CONTINUE */
+    bool is_paused, is_late; /* the latter: see transit_batch.late_us */
+    bool searches;           /* its request is a REQUEST_SEARCH */
     uint8_t flags, hops;
     uint8_t offer;         /* enum proxy_offer */
     int64_t offer_ends_us; /* monotonic: it lapses then, or its acceptance does. 0: never */
@@ -340,7 +340,7 @@ struct forward_shard {
     struct forward_poll poll;
     bool holds_replies;    /* of clients that have changed scripts, functions or subscriptions */
     bool is_batch_overdue; /* the one being read: see transit_batch.overdue_before_ms */
-    bool is_batch_copy;
+    bool is_batch_late, is_batch_copy;
     bool wakes_cluster, sweeps, has_new_map, has_stalled;
     uint64_t map_version;
     uint64_t acl_stamp;        /* to notice that the users have changed */

@@ -242,6 +242,7 @@ static void begin_request(const struct forward_shard *own, struct forward_client
                                            .source = *source,
                                            .is_listed = true,
                                            .is_running = true,
+                                           .is_late = own->is_batch_late,
                                            .flags = request->flags,
                                            .hops = request->hops,
                                            .began_us = shard_monotonic_us(own->shard),

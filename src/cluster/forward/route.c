@@ -510,8 +510,10 @@ enum service_forward route_command(struct shard *shard, struct session *session,
     session->out.resp = session->resp;
     if (!client) return reject(own, session, &call, "OOM There is no memory to route the command");
     /* Its client may have left, or have got an error. Its node reports that before it answers a round. */
-    if (UNLIKELY(client->proxy.doubt.number != 0) && uses_keys &&
-        !syncs_has_answered(own, client->proxy.source.node, client->proxy.doubt))
+    const bool is_abandoned = UNLIKELY(client->proxy.is_late) && session->flags & SESSION_PEER_END;
+    if (uses_keys &&
+        (is_abandoned || (UNLIKELY(client->proxy.doubt.number != 0) &&
+                          !syncs_has_answered(own, client->proxy.source.node, client->proxy.doubt))))
         return lack_holder(own, client, &call, "gets no answer from the client's node");
     client->relay.replica_generation =
         UNLIKELY(session_asks_for_replica(session)) ? replica_reads_find_copy(own, client, &call) : 0;

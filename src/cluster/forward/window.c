@@ -493,7 +493,7 @@ void window_take_reply(struct forward_shard *own, const struct forward_source *s
         batch_add(own, LINK_REQUESTS, &to, REQUEST_CONTINUE);
     }
     if (!client || reader->failed) return;
-    client->window->is_overdue |= own->is_batch_overdue;
+    client->window->is_overdue |= own->is_batch_overdue || own->is_batch_late;
     add_bytes(own, client, source->node, bytes);
     if (timeout_us) client->relay.timeout_us = timeout_us;
     if ((state == REPLY_BLOCKED || needs_offer) && client->window->is_parked)
