@@ -317,7 +317,6 @@ struct cluster_thread {
     /* this node's reports */
     struct vector_report *draft; /* scratch memory */
     bool is_collecting, wants_round;
-    bool is_resuming; /* the first one named data, and it has not served all its partitions since */
     uint64_t round;
     int64_t round_clock_ms, changed_us;
     struct roster roster;

@@ -317,7 +317,6 @@ void spread_decide(struct cluster_thread *t)
         cluster_visit(t, bitmap_all());
     }
     wholeness_end_step(t, &view, !counts.awaited);
-    if (spread->has_started && bitmap_covers(spread->serves, spread->takes)) t->is_resuming = false;
     spread->draft.members = view.members;
     spread->draft.linked = view.linked | node_id_bit(t->shared->node);
     spread->draft.draining = view.draining;

@@ -221,8 +221,9 @@ static void count_report(struct cluster_thread *t, struct report_check *check)
 {
     struct replog *sender = t->logs[check->report->alias];
     const bool is_whole = !t->spread.is_partial && bitmap_covers(check->covered, bitmap_all());
-    /* The report was too old to be checked, and an acknowledgement would end the ties of what is lacking. */
-    const bool proves_nothing =
+    /* Some partitions were not checked (find_too_old), and may lack the sender's writes. If this node
+     * acknowledged those, the sender would forget their ties, and a repair could merge half of a move. */
+    const bool keeps_ties =
         check->gains == UINT64_MAX && !repair_ignores_moves(t) && !MUTANT(unchecked_report_ends_ties);
     uint16_t alias;
     uint64_t position;
@@ -230,7 +231,7 @@ static void count_report(struct cluster_thread *t, struct report_check *check)
          positions_next(&reader, &alias, &position);) {
         struct replog *log = replog_of(t, alias);
         if (!log || log == t->own) continue;
-        if (is_whole || (log == sender && !proves_nothing))
+        if (is_whole || (log == sender && !keeps_ties))
             replog_raise_complete(t, log, position);
         else if (t->spread.is_partial && log->has_ended)
             vouch_for_ended(t, check, log, position);

@@ -247,11 +247,15 @@ static void take_parcels(struct cluster_thread *t)
 /* ---- the pass ---- */
 
 /* The clients of 0.5.0 cannot be slowed down, so their ties might never be met. A causal node that has served
- * shows no part of a repair anyway. */
+ * shows no part of a repair anyway. And while a node waits only for first copies, the batches for these
+ * stall its peers' streams, so that ties would hold up the partitions that it serves (stream/ties.c, T1). */
 bool repair_ignores_moves(const struct cluster_thread *t)
 {
     if (atomic_load(&t->shared->protocol) < PROTOCOL_0_6 || causal_has_served(t)) return true;
-    return !t->is_resuming && !(t->spread.has_started && bitmap_covers(t->spread.serves, t->spread.takes));
+    const struct bitmap256 unserved =
+        t->spread.has_started ? bitmap_without(t->spread.takes, t->spread.serves) : t->spread.takes;
+    return !bitmap_is_empty(&unserved) &&
+           bitmap_covers(bitmap_without(unserved, t->wholeness.copies), unserved);
 }
 
 /* False: no memory. */

@@ -234,8 +234,6 @@ static void end_round(struct cluster_thread *t)
     vectors_release(t->own->report);
     t->own->report = report;
     t->spread.is_due |= t->spread.is_partial || is_first;
-    for (unsigned p = 0; is_first && p < PARTITION_COUNT; p++)
-        t->is_resuming |= report->parts[p].seen.len > 0;
     if (is_first) cluster_load_table(t); /* every partition has been visited, and takes changes now */
 }
 
