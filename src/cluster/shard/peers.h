@@ -172,7 +172,6 @@ enum peers_progress peers_drop(struct peers_shard *own, unsigned partition); /* 
 void peers_drop_waiting(struct peers_shard *own, unsigned partition);
 /* From the first entry that is not done. False: it has to wait; *is_short says that it is for memory. */
 bool peers_apply_batch(struct peers_shard *own, struct frame_batch *batch, bool *is_short);
-void peers_end_batch(struct peers_shard *own, struct frame_batch *batch); /* it is no longer valid then */
 
 /* ---- repair/shard/exchange.c, repair/shard/receiver.c; the partition is held ---- */
 void peers_take_parcel(struct peers_shard *own, struct parcel *parcel);

@@ -11,6 +11,12 @@ struct batch_copy {
     char entries[];
 };
 
+struct apply_state {
+    int64_t until_us;
+    unsigned batches;                            /* applied so far */
+    bool has_advanced, is_short, is_out_of_time; /* `is_short`: of memory */
+};
+
 static struct frame_batch *next_in_queue(const struct frame_batch *batch)
 {
     return batch->letter.next ? OWNER_OF(batch->letter.next, struct frame_batch, letter) : NULL;
@@ -28,22 +34,24 @@ void peers_enqueue(struct frame_batch **queues, struct frame_batch *batch)
     (*at)->last = batch;
 }
 
-/* Takes the first batch off a queue. False: it was the last, and *at is the next queue. */
-static bool dequeue(struct frame_batch **at)
+/* Takes the first batch off a queue. If it was the last, *at becomes the next queue. */
+static void dequeue(struct frame_batch **at)
 {
     struct frame_batch *first = *at;
     struct frame_batch *second = next_in_queue(first);
     *at = second ? second : first->next_queue;
-    if (!second) return false;
+    if (!second) return;
     second->next_queue = first->next_queue;
     second->last = first->last;
-    return true;
 }
 
-void peers_end_batch(struct peers_shard *own, struct frame_batch *batch)
+/* Takes the first batch off a queue, and returns it to its frame, which may be freed at once. */
+static void end_first_batch(struct peers_shard *own, struct frame_batch **at)
 {
     const struct cluster *cluster = own->cluster;
-    if (atomic_fetch_sub(&batch->frame->pending, 1) == 1)
+    struct frame *frame = (*at)->frame;
+    dequeue(at);
+    if (atomic_fetch_sub(&frame->pending, 1) == 1)
         own->lane->wakes |= atomic_load(&cluster->is_eager) || atomic_load(&cluster->epochs.asleep);
 }
 
@@ -137,58 +145,46 @@ void peers_free_copies(struct cluster *cluster, unsigned partition)
     for (struct frame_batch **at = &cluster->partitions[partition].copies; *at;) free_first_copy(cluster, at);
 }
 
-/* True: something was applied. Its frame has counted as dropped, so peers learn of that as of a repair. */
-static bool apply_copies(struct peers_shard *own, unsigned partition, bool *is_short)
+/* Applies each queue of a list, `copies` or `queues`, up to its first batch that has to wait. */
+static void apply_queues(struct peers_shard *own, struct cluster_partition *part, struct frame_batch **list,
+                         struct apply_state *state)
 {
-    bool has_moved = false;
-    for (struct frame_batch **at = &own->cluster->partitions[partition].copies, *batch; (batch = *at);) {
+    for (struct frame_batch **at = list, *batch; !state->is_out_of_time && (batch = *at);) {
         const uint32_t done = batch->done;
-        const bool is_done = peers_apply_batch(own, batch, is_short);
-        has_moved |= batch->done != done;
-        if (is_done)
+        const bool is_done = !is_held(own, batch) && peers_apply_batch(own, batch, &state->is_short);
+        state->has_advanced |= batch->done != done;
+        if (!is_done) {
+            at = &batch->next_queue;
+            continue;
+        }
+        if (list == &part->copies)
             free_first_copy(own->cluster, at);
         else
-            at = &batch->next_queue;
+            end_first_batch(own, at);
+        const unsigned cells = crdt_take_cell_count(part->crdt);
+        const unsigned extra = cells < own->extra_cells ? cells : own->extra_cells;
+        own->extra_cells -= extra;
+        if (++state->batches % 8 == 0 || cells)
+            state->is_out_of_time = peers_slice_is_over(own, cells - extra, state->until_us);
     }
-    if (has_moved) shared_add(&own->cluster->barriers, partition);
-    return has_moved;
-}
-
-static enum peers_progress apply_queues(struct peers_shard *own, unsigned partition, int64_t until_us)
-{
-    struct cluster_partition *part = &own->cluster->partitions[partition];
-    bool is_short = false;
-    unsigned applied = 0;
-    for (bool has_moved = true; has_moved;) {
-        has_moved = UNLIKELY(part->copies != nullptr) && apply_copies(own, partition, &is_short);
-        for (struct frame_batch **at = &part->queues, *batch; (batch = *at);) {
-            const uint32_t done = batch->done;
-            const bool is_done = !is_held(own, batch) && peers_apply_batch(own, batch, &is_short);
-            has_moved |= batch->done != done;
-            if (!is_done) {
-                at = &batch->next_queue;
-                continue;
-            }
-            dequeue(at);
-            peers_end_batch(own, batch);
-            const unsigned cells = crdt_take_cell_count(part->crdt);
-            const unsigned extra = cells < own->extra_cells ? cells : own->extra_cells;
-            own->extra_cells -= extra;
-            if ((++applied % 8 == 0 || cells) && peers_slice_is_over(own, cells - extra, until_us))
-                return PEERS_MORE;
-        }
-    }
-    return is_short && (part->queues || part->copies) ? PEERS_LATER : PEERS_IDLE;
 }
 
 enum peers_progress peers_apply(struct peers_shard *own, unsigned partition, int64_t until_us)
 {
     struct cluster_partition *part = &own->cluster->partitions[partition];
+    struct apply_state state = {.until_us = until_us};
     if (!part->queues && !part->copies) return PEERS_IDLE;
     crdt_begin_run(part->crdt);
-    const enum peers_progress progress = apply_queues(own, partition, until_us);
+    do {
+        state.has_advanced = false;
+        apply_queues(own, part, &part->copies, &state);
+        /* Their frames count as dropped, so peers learn of these changes by a barrier, as after a repair. */
+        if (state.has_advanced) shared_add(&own->cluster->barriers, partition);
+        apply_queues(own, part, &part->queues, &state);
+    } while (state.has_advanced && !state.is_out_of_time);
     crdt_end_run(part->crdt);
-    return progress;
+    if (state.is_out_of_time) return PEERS_MORE;
+    return state.is_short && (part->queues || part->copies) ? PEERS_LATER : PEERS_IDLE;
 }
 
 /* A repair brings the batch's changes, but not its messages. */
@@ -235,10 +231,9 @@ void peers_drop_waiting(struct peers_shard *own, unsigned partition)
         copy_released(own->cluster, first);
     if (!atomic_load(&own->cluster->keeps_copies)) peers_free_copies(own->cluster, partition);
     for (struct frame_batch *batch; (batch = part->queues);) {
-        dequeue(&part->queues);
         publish_rest(own, batch);
         if (!MUTANT(dropped_batch_counts)) atomic_store(&batch->frame->is_damaged, true);
         atomic_fetch_add_explicit(&own->cluster->dropped_batches, 1, memory_order_relaxed);
-        peers_end_batch(own, batch);
+        end_first_batch(own, &part->queues);
     }
 }
