@@ -127,10 +127,10 @@ void peers_add_barrier(struct peers_shard *own, unsigned partition);
 /* `change_bytes` has grown by `bytes`, and exceeds that. True: the change stays out of the lane. */
 bool peers_bulk_takes(struct peers_shard *own, struct partition *partition, uint64_t bytes);
 /* Does a barrier of another node's frame name changes of that node which the partition lacks? Only a repair
- * brings those. `last_dot` is of a change that the batch has yet to apply before the barrier, or 0.
- * `gained` is what the partition is about to get, or NULL. */
-bool peers_bulk_is_lacking(const struct peers_shard *own, const struct frame_batch *batch, struct slice seen,
-                           uint64_t last_dot, const struct vector *gained);
+ * brings those, so it sets the frame's `needs_repair`. `last_dot` is of a change that the batch has yet to
+ * apply before the barrier, or 0. `gained` is what the partition is about to get, or NULL. */
+bool peers_bulk_check_barrier(const struct peers_shard *own, const struct frame_batch *batch,
+                              struct slice seen, uint64_t last_dot, const struct vector *gained);
 /* If `is_bulk`, before and after the lane's operation ends: */
 void peers_bulk_seal(struct peers_shard *own);
 void peers_bulk_end(struct peers_shard *own);

@@ -68,15 +68,6 @@ static bool can_remove(struct peers_shard *own, const struct outlook *outlook, u
     return crdt_can_apply_removal(own->cluster->partitions[p].crdt, entry->bytes, entry->seen);
 }
 
-static void note_barrier(const struct peers_shard *own, struct outlook *outlook,
-                         const struct frame_batch *batch, struct slice seen, uint64_t last_dot)
-{
-    const struct vector *gained = outlook ? &outlook->gained[batch->partition] : NULL;
-    if (!peers_bulk_is_lacking(own, batch, seen, last_dot, gained)) return;
-    atomic_store(&batch->frame->needs_repair, true);
-    if (outlook) outlook->lacks_bulk = true;
-}
-
 /* A repair's receiver holds back other nodes' changes until it has joined. */
 static bool can_apply_batch(struct peers_shard *own, struct outlook *outlook, const struct frame_batch *batch,
                             uint64_t *last_dot)
@@ -84,6 +75,7 @@ static bool can_apply_batch(struct peers_shard *own, struct outlook *outlook, co
     const struct cluster *cluster = own->cluster;
     const unsigned p = batch->partition;
     const bool is_held = cluster->partitions[p].receiver && !(outlook && bitmap_has(&outlook->staged, p));
+    const struct vector *gained = outlook ? &outlook->gained[p] : nullptr;
     struct frame_reader reader = frame_reader_of(batch, &own->scratch);
     struct frame_entry entry;
     *last_dot = 0;
@@ -91,11 +83,11 @@ static bool can_apply_batch(struct peers_shard *own, struct outlook *outlook, co
         const bool is_change = entry.kind == FRAME_CHANGE;
         if (!is_change && entry.kind != FRAME_BARRIER) continue;
         if (is_change && will_cover(cluster, outlook, p, reader.last_dot)) continue;
-        if (!is_change) note_barrier(own, outlook, batch, entry.seen, *last_dot);
+        if (!is_change && peers_bulk_check_barrier(own, batch, entry.seen, *last_dot, gained) && outlook)
+            outlook->lacks_bulk = true;
         if ((is_change && is_held) || !will_have_seen(cluster, outlook, p, entry.seen, *last_dot))
             return false;
-        if (!crdt_can_unfold(cluster->partitions[p].crdt, outlook ? &outlook->gained[p] : NULL, entry.seen))
-            return false;
+        if (!crdt_can_unfold(cluster->partitions[p].crdt, gained, entry.seen)) return false;
         if (is_change && UNLIKELY(crdt_is_short_removal(entry.bytes)) && !can_remove(own, outlook, p, &entry))
             return false;
         if (is_change) *last_dot = reader.last_dot;

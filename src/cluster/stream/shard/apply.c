@@ -76,7 +76,7 @@ static bool has_large_operation(struct peers_shard *own, const struct frame_batc
     struct frame_entry entry;
     while (!MUTANT(move_passes_large_operation) && frame_next(&reader, &entry))
         if (entry.kind == FRAME_BARRIER && !entry.bytes.len &&
-            peers_bulk_is_lacking(own, batch, entry.seen, reader.last_dot, nullptr))
+            peers_bulk_check_barrier(own, batch, entry.seen, reader.last_dot, nullptr))
             return true;
     return reader.bytes.failed;
 }
@@ -91,7 +91,6 @@ static bool is_held(struct peers_shard *own, struct frame_batch *batch)
     if (!frame->has_barrier || batch->is_checked) return true;
     batch->is_checked =
         shared_has(&own->cluster->spread.ignored, batch->partition) || !has_large_operation(own, batch);
-    if (!batch->is_checked) atomic_store(&frame->needs_repair, true);
     own->lane->wakes |= batch->is_checked && atomic_fetch_sub(&frame->unchecked, 1) == 1;
     return true;
 }
@@ -115,9 +114,8 @@ bool peers_apply_batch(struct peers_shard *own, struct frame_batch *batch, bool 
             result = crdt_has_seen(crdt, entry.seen) || MUTANT(barrier_is_ignored) ? CRDT_KNOWN : CRDT_WAITS;
         else if (!batch->frame->is_history)
             publish(own->shard, &entry);
-        if (result == CRDT_WAITS && entry.kind == FRAME_BARRIER &&
-            peers_bulk_is_lacking(own, batch, entry.seen, 0, NULL))
-            atomic_store(&batch->frame->needs_repair, true);
+        if (result == CRDT_WAITS && entry.kind == FRAME_BARRIER)
+            peers_bulk_check_barrier(own, batch, entry.seen, 0, nullptr);
         if (result == CRDT_WAITS || result == CRDT_NO_MEMORY) break;
         if (entry.kind == FRAME_BARRIER && entry.bytes.len && !is_unheld)
             peers_take_notice(own, batch, &entry);

@@ -88,16 +88,18 @@ void peers_bulk_end(struct peers_shard *own)
 }
 
 /* An origin's changes arrive in order, so there is no point in waiting for frames (repair/catch_up.c). */
-bool peers_bulk_is_lacking(const struct peers_shard *own, const struct frame_batch *batch, struct slice seen,
-                           uint64_t last_dot, const struct vector *gained)
+bool peers_bulk_check_barrier(const struct peers_shard *own, const struct frame_batch *batch,
+                              struct slice seen, uint64_t last_dot, const struct vector *gained)
 {
     const struct crdt *crdt = own->cluster->partitions[batch->partition].crdt;
     for (struct reader reader = reader_of(seen); reader_has_more(&reader);) {
         const uint64_t dot = read_dot(&reader);
         if (dot_alias(dot) == batch->frame->alias && dot != last_dot &&
             !(gained && vector_covers(gained, dot)) &&
-            !crdt_has_seen(crdt, (struct slice){(const char *)&dot, sizeof dot}))
+            !crdt_has_seen(crdt, (struct slice){(const char *)&dot, sizeof dot})) {
+            atomic_store(&batch->frame->needs_repair, true);
             return true;
+        }
     }
     return false;
 }
