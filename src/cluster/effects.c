@@ -8,12 +8,16 @@
 #include "persist/archive/word_file.h"
 #include "persist/wal/folder.h"
 
-bool cluster_is_current(const struct cluster_thread *t, const struct replog *log)
+bool cluster_has_link(const struct cluster_thread *t, const struct replog *log)
 {
-    if (t->origins[log->node] == log->origin || log == t->own) return true;
     for (const struct cluster_link *link = t->links; link; link = link->next)
         if (link->state == LINK_OPEN && link->log == log) return true;
     return false;
+}
+
+bool cluster_is_current(const struct cluster_thread *t, const struct replog *log)
+{
+    return t->origins[log->node] == log->origin || log == t->own || cluster_has_link(t, log);
 }
 
 /* ---- the member table ---- */

@@ -391,6 +391,7 @@ bool cluster_find_directory(const struct cluster_thread *t, char *directory);
 bool cluster_has_saved_membership(struct cluster_thread *t);
 /* Is it the origin of a member, or at the other end of a link? */
 bool cluster_is_current(const struct cluster_thread *t, const struct replog *log);
+bool cluster_has_link(const struct cluster_thread *t, const struct replog *log); /* an open one */
 
 /* ---- link/timeline.c ---- */
 void cluster_load_timeline(struct cluster_thread *t);
@@ -507,6 +508,7 @@ uint64_t publish_heard_nodes(const struct cluster_thread *t); /* linked, or hear
 
 /* ---- repair/catch_up.c: others' reports ---- */
 void catch_up_take_report(struct cluster_link *link, struct replog *log, struct vector_report *report);
+void catch_up_abandon_check(struct cluster_thread *t, unsigned node); /* its report will not count */
 bool catch_up_is_stalled(const struct cluster_thread *t, const struct cluster_link *link);
 
 /* ---- repair/route.c ---- */

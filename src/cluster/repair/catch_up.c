@@ -33,13 +33,6 @@ static void tell_lack(struct cluster_link *link, const struct replog *log, int64
                                            .lag_ms = lag_us / 1000});
 }
 
-static bool has_link(const struct cluster_thread *t, const struct replog *log)
-{
-    for (const struct cluster_link *link = t->links; link; link = link->next)
-        if (link->state == LINK_OPEN && link->log == log) return true;
-    return false;
-}
-
 /* An origin is followed for its reports too, even if it writes nothing. In a partial cluster a peer's
  * positions stand for other partitions than this node's, and ask for nothing. */
 static void ask_for_relays(struct cluster_link *link, const struct vector_report *report)
@@ -50,7 +43,8 @@ static void ask_for_relays(struct cluster_link *link, const struct vector_report
     const struct slice positions = t->spread.is_partial ? SLICE("") : report->positions;
     for (struct reader reader = reader_of(positions); positions_next(&reader, &alias, &position);) {
         const struct replog *log = replog_of(t, alias);
-        if (log && log != t->own && position > furthest(log) && !has_link(t, log)) tell_lack(link, log, 0);
+        if (log && log != t->own && position > furthest(log) && !cluster_has_link(t, log))
+            tell_lack(link, log, 0);
     }
     for (unsigned node = 1; node < ORIGIN_NODES; node++) {
         if (!(report->heard & ~t->status->linked & node_id_bit(node)) || !t->origins[node]) continue;
@@ -82,7 +76,7 @@ static void note_acks(struct cluster_thread *t, const struct replog *sender)
     }
 }
 
-static void abandon_check(struct cluster_thread *t, unsigned node)
+void catch_up_abandon_check(struct cluster_thread *t, unsigned node)
 {
     struct cluster_check *shared = &t->shared->checks[node];
     if (!atomic_exchange(&shared->is_abandoned, true)) cluster_visit(t, shared_load(&shared->todo));
@@ -125,7 +119,7 @@ void catch_up_take_report(struct cluster_link *link, struct replog *log, struct 
         check->successor = vectors_retain(report);
     note_acks(t, log);
     spread_take_report(t, log);
-    if (outdates_check(t, log)) abandon_check(t, log->node);
+    if (outdates_check(t, log)) catch_up_abandon_check(t, log->node);
     if (log != link->log) return;
     vectors_retain(report); /* the effects of an event may drop it */
     ask_for_relays(link, report);
@@ -279,16 +273,12 @@ static uint64_t measure_progress(const struct cluster_thread *t, unsigned node)
  * would be no faster, and would send the same value again. */
 static bool is_mid_frame(const struct cluster_thread *t, const struct vector_report *report)
 {
-    uint16_t alias;
-    uint64_t position;
     const struct replog *sender = t->logs[report->alias];
-    for (struct reader reader = reader_of(report->positions); positions_next(&reader, &alias, &position);) {
-        if (alias != report->alias || sender->received >= position) continue;
-        for (const struct cluster_link *link = t->links; link; link = link->next)
-            if (link->state == LINK_OPEN && link->log == sender && !link->is_crowded &&
-                link_reader_frame_bytes(&link->reader))
-                return true;
-    }
+    if (sender->received >= vectors_own_position(report)) return false;
+    for (const struct cluster_link *link = t->links; link; link = link->next)
+        if (link->state == LINK_OPEN && link->log == sender && !link->is_crowded &&
+            link_reader_frame_bytes(&link->reader))
+            return true;
     return false;
 }
 
@@ -325,7 +315,7 @@ static void watch_check(struct cluster_thread *t, unsigned node)
     /* An origin that has ended may have named changes that died with it. */
     bool is_in_the_way =
         !cluster_is_current(t, sender) || (source && source->node == node && source != sender);
-    if (is_in_the_way) abandon_check(t, node);
+    if (is_in_the_way) catch_up_abandon_check(t, node);
 }
 
 static void catch_up_step(struct cluster_thread *t)

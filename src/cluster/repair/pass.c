@@ -335,10 +335,8 @@ static bool awaits_newer_report(struct cluster_thread *t)
 {
     struct repair_pass *pass = &t->repair;
     const unsigned node = pass->link->log->node;
-    struct cluster_check *shared = &t->shared->checks[node];
     if (pass->round && t->checks[node].report->round >= pass->round) return false;
-    if (pass->round && !atomic_exchange(&shared->is_abandoned, true))
-        cluster_visit(t, shared_load(&shared->todo));
+    if (pass->round) catch_up_abandon_check(t, node);
     return true;
 }
 

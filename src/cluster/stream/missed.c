@@ -93,13 +93,6 @@ static void take_newest(struct cluster_link *link, struct reader *reader)
 
 /* ---- origins that are out of reach ---- */
 
-static bool is_in_reach(const struct cluster_thread *t, const struct replog *log)
-{
-    for (const struct cluster_link *link = t->links; link; link = link->next)
-        if (link->state == LINK_OPEN && link->log == log) return true;
-    return replog_is_heard(t, log);
-}
-
 /* A peer that has forgotten an origin would take its messages for missed. */
 static bool may_name(const struct replog *log)
 {
@@ -112,7 +105,7 @@ static void tick(struct cluster_thread *t)
     for (struct replog *log = t->all_logs; log; log = log->next) {
         struct origin_messages *messages = &log->messages;
         if (!messages->newest) continue;
-        if (log != t->own && is_in_reach(t, log)) {
+        if (log != t->own && (cluster_has_link(t, log) || replog_is_heard(t, log))) {
             messages->active_us = t->now_us;
             continue;
         }

@@ -24,16 +24,24 @@ static void send_result(struct peers_shard *own, struct parcel *first, enum parc
     exchange_post(own, first);
 }
 
+/* `why` explains PARCEL_FAILED, and is nullptr for other results. */
+static void end_receiver(struct peers_shard *own, struct cluster_partition *part, enum parcel_kind result,
+                         const char *why)
+{
+    struct cluster_exchange *exchange = part->receiver;
+    const bool has_open_source = result == PARCEL_FAILED ? exchange->has_opened : exchange->stays_open;
+    if (has_open_source && result != PARCEL_DONE)
+        exchange_answer(own, exchange->first, PARCEL_CANCEL, SLICE(""));
+    send_result(own, exchange->first, result, why);
+    exchange->first = nullptr;
+    exchange_destroy(exchange);
+    part->receiver = nullptr;
+}
+
 void peers_repair_give_up(struct peers_shard *own, unsigned partition, const char *why)
 {
     struct cluster_partition *part = &own->cluster->partitions[partition];
-    struct cluster_exchange *exchange = part->receiver;
-    if (!exchange) return;
-    if (exchange->has_opened) exchange_answer(own, exchange->first, PARCEL_CANCEL, SLICE(""));
-    send_result(own, exchange->first, PARCEL_FAILED, why);
-    exchange->first = NULL;
-    exchange_destroy(exchange);
-    part->receiver = NULL;
+    if (part->receiver) end_receiver(own, part, PARCEL_FAILED, why);
 }
 
 static bool is_cancelled(const struct peers_shard *own, const struct cluster_exchange *exchange)
@@ -165,21 +173,10 @@ static enum peers_progress step_receiver(struct peers_shard *own, struct cluster
     return PEERS_IDLE;
 }
 
-static void end_receiver(struct peers_shard *own, struct cluster_partition *part, enum parcel_kind result)
-{
-    struct cluster_exchange *exchange = part->receiver;
-    if (exchange->stays_open && result != PARCEL_DONE)
-        exchange_answer(own, exchange->first, PARCEL_CANCEL, SLICE(""));
-    send_result(own, exchange->first, result, NULL);
-    exchange->first = NULL;
-    exchange_destroy(exchange);
-    part->receiver = NULL;
-}
-
 void peers_receiver_skip(struct peers_shard *own, struct cluster_partition *part)
 {
     if (part->receiver->has_opened) exchange_answer(own, part->receiver->first, PARCEL_CANCEL, SLICE(""));
-    end_receiver(own, part, PARCEL_SKIPPED);
+    end_receiver(own, part, PARCEL_SKIPPED, nullptr);
 }
 
 /* False: it has failed. */
@@ -189,7 +186,7 @@ static bool finish_receiver(struct peers_shard *own, unsigned p)
     const bool is_done = part->receiver->status == REPAIR_DONE;
     const char *why = repair_receiver_error(part->receiver->receiver);
     if (is_done)
-        end_receiver(own, part, PARCEL_DONE);
+        end_receiver(own, part, PARCEL_DONE, nullptr);
     else
         peers_repair_give_up(own, p, why ? why : "a message could not be sent or read");
     return is_done;
@@ -295,14 +292,14 @@ static void run_staged(struct peers_shard *own, unsigned p)
     /* A handover that has begun meanwhile would drop these changes without their being confirmed. */
     const bool is_sealed = shared_has(&own->cluster->spread.ignored, p);
     if (is_sealed || ((needs_order || needs_events) && exchange->first->kind == PARCEL_COMPARE)) {
-        end_receiver(own, part, PARCEL_SKIPPED);
+        end_receiver(own, part, PARCEL_SKIPPED, nullptr);
     } else if (needs_order && !may_join(own, exchange)) {
         if (!exchange->is_reported)
             exchange->is_reported = exchange_answer(own, exchange->first, PARCEL_STAGED, SLICE(""));
     } else if (peers_repair_can_join(part)) {
         join(own, p);
     } else {
-        end_receiver(own, part, PARCEL_STALE);
+        end_receiver(own, part, PARCEL_STALE, nullptr);
     }
 }
 
