@@ -306,7 +306,8 @@ static void visit_all(struct peers_shard *own, struct bitmap256 todo)
     }
 }
 
-/* Tied partitions are merged one at a time. In turns, each would stay locked until all were done. */
+/* The tied partitions that must not begin their join yet, because this shard has paused in that of another.
+ * A join keeps its partition locked, so if they shared the time slices, all would be locked until the end. */
 static struct bitmap256 find_later_joins(const struct peers_shard *own)
 {
     const struct bitmap256 joins = shared_load(&own->cluster->tied_joins);

@@ -4,7 +4,8 @@
 
 #include "base/mutant.h"
 
-/* Of several batches of one queue. The frame is only a head. */
+/* The entries of released batches that had to be dropped, joined into one batch. It outlives their frames,
+ * so `frame` stands in for them, with their origin and the last one's position. */
 struct batch_copy {
     struct frame_batch batch;
     struct frame frame;
@@ -81,7 +82,8 @@ static bool has_large_operation(struct peers_shard *own, const struct frame_batc
     return reader.bytes.failed;
 }
 
-/* T1 and T2 of ../ties.c. */
+/* A batch of a tied frame waits until the frame is released. Meanwhile it checks its barriers, since the
+ * frame is not released while one needs the repair of a large operation (../ties.c, T1 and T2). */
 static bool is_held(struct peers_shard *own, struct frame_batch *batch)
 {
     struct frame *frame = batch->frame;
@@ -196,7 +198,8 @@ static void publish_rest(struct peers_shard *own, const struct frame_batch *batc
     if (reader.bytes.failed) pubsub_lose(own->shard);
 }
 
-/* T3 and T4 of ../ties.c. The copy has no messages to publish. */
+/* Copies the released batches of a queue that is about to be dropped, since other partitions may have applied
+ * their parts, and stops further releases (../ties.c, T3 and T4). The copy publishes no messages. */
 static void copy_released(struct cluster *cluster, const struct frame_batch *first)
 {
     struct cluster_position *origin = &cluster->positions[first->frame->alias];
