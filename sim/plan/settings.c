@@ -59,7 +59,7 @@ static const struct preset presets[] = {
      "renames=steady,steady,steady,restart,rejoin,rejoin,endless,third,large nodes=2,2,3 shards=1-3 "
      "backlog_kb=32-256 log=everysec,always causal=no,no,yes "
      "witness=no,no,no,yes preempt=0,1-10 round_ms=0",
-     ""},
+     "nodes=2,3,3,4 factor=0,0,2,2,3 home=none,some eviction=noeviction,volatile-lru"},
     {"lifecycle",
      "loads=0,2-4,2-4 named=no,yes "
      "cluster=yes,yes,yes,yes,yes,no nodes=3,3,3,3,2,4 spares=0,0,1 shards=1-2 factor=0,0,2 "
@@ -272,7 +272,7 @@ static void drop_idle(struct settings *s)
     if (s->repeats) s->loads = 0; /* their nodes would import at each start */
     if (!s->cluster || s->repeats || s->foundings || s->loads || s->cold) s->topologies = 0;
     if (s->loads) s->grace_ms = 60000; /* after a shorter one, a node that is cut off serves without keys */
-    if (s->renames == RENAMES_THIRD && s->nodes - s->witness < 3) s->renames = RENAMES_LARGE;
+    if (s->renames == RENAMES_THIRD && (s->nodes - s->witness < 3 || s->factor)) s->renames = RENAMES_LARGE;
     if (s->nodes + s->spares > RUN_NODES_MAX) s->spares = 0;
     if (s->theme == ONLY_FAULTS) return;
     s->noise = s->cold = s->reckless = 0;
