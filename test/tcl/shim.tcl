@@ -162,6 +162,18 @@ proc is_alive {pid} {
 }
 proc process_is_alive {pid} { is_alive $pid }
 
+# A block may resume a server that only its test pauses. If that test was skipped, the suite would wait for the pause
+# longer than run.py waits for a sign of life.
+rename pause_process weft_suite_pause_process
+proc pause_process {pid} {
+    set ::weft_was_paused($pid) 1
+    weft_suite_pause_process $pid
+}
+rename resume_process weft_suite_resume_process
+proc resume_process {pid} {
+    if {$::cur_test ne "" || [info exists ::weft_was_paused($pid)]} {weft_suite_resume_process $pid}
+}
+
 # Some waits of the suite end after 200 ms, which a busy machine outlasts. In a test each gets at least 30 s,
 # unless the test is expected to fail.
 set file [open $::env(WEFT_TCL_EXPECTED)]
