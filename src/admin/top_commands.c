@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/heap.h"
+#include "config/config_text.h"
 #include "session/client.h"
 #include "shard/rows.h"
 #include "admin/top.h"
@@ -259,22 +260,17 @@ static uint64_t rank_of(const struct session *s, const struct top_question *ques
     }
 }
 
-static struct slice text_of(const char *text)
-{
-    return (struct slice){text, strlen(text)};
-}
-
 static void put_client(struct reply *out, const struct session *s, int64_t now_us)
 {
     char flags[CLIENT_FLAGS_MAX];
     struct session_traffic traffic = traffic_of(s);
     reply_map(out, 19);
     row_integer(out, "id", (int64_t)s->id);
-    row_text(out, "addr", text_of(s->address));
+    row_text(out, "addr", config_slice(s->address));
     row_text(out, "name", s->name.len ? s->name : SLICE(""));
     row_text(out, "user", s->user ? s->user->name : SLICE(""));
     row_text(out, "lib-name", s->library_name.len ? s->library_name : SLICE(""));
-    row_text(out, "cmd", text_of(s->last_command ? s->last_command->full_name : ""));
+    row_text(out, "cmd", config_slice(s->last_command ? s->last_command->full_name : ""));
     row_text(out, "flags", client_flags(s, flags));
     row_integer(out, "db", s->db);
     row_integer(out, "age-s", (int64_t)since(now_us, s->created_us) / 1000000);

@@ -6,7 +6,6 @@
 
 #include <stddef.h>
 #include <stdint.h>
-#include <stdbool.h>
 
 _Noreturn void check_failed(const char *expression, const char *file, int line);
 
@@ -28,6 +27,16 @@ _Noreturn void check_failed(const char *expression, const char *file, int line);
 static inline uint64_t min_u64(uint64_t a, uint64_t b)
 {
     return a < b ? a : b;
+}
+
+static inline int64_t min_i64(int64_t a, int64_t b)
+{
+    return a < b ? a : b;
+}
+
+static inline int64_t max_i64(int64_t a, int64_t b)
+{
+    return a > b ? a : b;
 }
 
 static inline int64_t clamp_i64(int64_t value, int64_t least, int64_t most)

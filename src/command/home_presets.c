@@ -60,11 +60,6 @@ static void append(struct expansion *out, struct slice text)
     out->len += text.len;
 }
 
-static struct slice slice_of(const char *text)
-{
-    return (struct slice){text, strlen(text)};
-}
-
 static void append_patterns(struct expansion *out, const char *patterns, struct slice parameter)
 {
     for (const char *at = patterns; *at; at++) append(out, *at == '%' ? parameter : (struct slice){at, 1});
@@ -72,10 +67,10 @@ static void append_patterns(struct expansion *out, const char *patterns, struct 
 
 static void append_default_patterns(struct expansion *out, const struct preset_template *preset)
 {
-    if (!preset->defaults[0]) append(out, slice_of(preset->patterns));
+    if (!preset->defaults[0]) append(out, config_slice(preset->patterns));
     for (size_t i = 0; i < ARRAY_LEN(preset->defaults) && preset->defaults[i]; i++) {
         if (i) append(out, SLICE(" "));
-        append_patterns(out, preset->patterns, slice_of(preset->defaults[i]));
+        append_patterns(out, preset->patterns, config_slice(preset->defaults[i]));
     }
 }
 
@@ -87,7 +82,8 @@ static bool expand_word(struct expansion *out, struct slice word)
     const char *equals = memchr(word.ptr, '=', word.len);
     const struct slice name = {word.ptr + 1, (size_t)((equals ? equals : end) - word.ptr - 1)};
     const struct preset_template *preset = templates;
-    while (preset < templates + ARRAY_LEN(templates) && !slice_equal(name, slice_of(preset->name))) preset++;
+    while (preset < templates + ARRAY_LEN(templates) && !slice_equal(name, config_slice(preset->name)))
+        preset++;
     if (preset == templates + ARRAY_LEN(templates)) return false;
     if (!equals) {
         append_default_patterns(out, preset);

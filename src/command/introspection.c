@@ -61,12 +61,6 @@ static void reply_flag_set(struct reply *reply, uint32_t flags, const char *(*na
     for (; flags; flags &= flags - 1) reply_status(reply, name((unsigned)__builtin_ctz(flags)));
 }
 
-static void reply_text_integer(struct reply *reply, const char *name, int64_t value)
-{
-    reply_bulk_text(reply, name);
-    reply_integer(reply, value);
-}
-
 /* The head of {"type": kind, "spec": {...}}; the `pairs` of the spec follow. */
 static void reply_spec_part(struct reply *reply, const char *part, const char *kind, uint64_t pairs)
 {
@@ -91,28 +85,28 @@ static void reply_key_spec(struct reply *reply, const struct command_key_spec *s
     case COMMAND_BEGIN_UNKNOWN: reply_spec_part(reply, "begin_search", "unknown", 0); break;
     case COMMAND_BEGIN_INDEX:
         reply_spec_part(reply, "begin_search", "index", 1);
-        reply_text_integer(reply, "index", spec->begin_at);
+        reply_field_integer(reply, "index", spec->begin_at);
         break;
     case COMMAND_BEGIN_KEYWORD:
         reply_spec_part(reply, "begin_search", "keyword", 2);
         reply_bulk_text(reply, "keyword");
         reply_bulk_text(reply, spec->keyword);
-        reply_text_integer(reply, "startfrom", spec->begin_at);
+        reply_field_integer(reply, "startfrom", spec->begin_at);
         break;
     }
     switch ((enum command_find)spec->find) {
     case COMMAND_FIND_UNKNOWN: reply_spec_part(reply, "find_keys", "unknown", 0); break;
     case COMMAND_FIND_RANGE:
         reply_spec_part(reply, "find_keys", "range", 3);
-        reply_text_integer(reply, "lastkey", spec->find_args[0]);
-        reply_text_integer(reply, "keystep", spec->find_args[1]);
-        reply_text_integer(reply, "limit", spec->find_args[2]);
+        reply_field_integer(reply, "lastkey", spec->find_args[0]);
+        reply_field_integer(reply, "keystep", spec->find_args[1]);
+        reply_field_integer(reply, "limit", spec->find_args[2]);
         break;
     case COMMAND_FIND_KEYNUM:
         reply_spec_part(reply, "find_keys", "keynum", 3);
-        reply_text_integer(reply, "keynumidx", spec->find_args[0]);
-        reply_text_integer(reply, "firstkey", spec->find_args[1]);
-        reply_text_integer(reply, "keystep", spec->find_args[2]);
+        reply_field_integer(reply, "keynumidx", spec->find_args[0]);
+        reply_field_integer(reply, "firstkey", spec->find_args[1]);
+        reply_field_integer(reply, "keystep", spec->find_args[2]);
         break;
     }
 }

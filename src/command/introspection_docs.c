@@ -4,12 +4,6 @@
 #include "command/command.h"
 #include "command/introspection.h"
 
-static void reply_text(struct reply *reply, const char *name, const char *text)
-{
-    reply_bulk_text(reply, name);
-    reply_bulk_text(reply, text);
-}
-
 static void reply_args(struct reply *reply, const struct command_arg *args, uint8_t count);
 
 static void reply_arg(struct reply *reply, const struct command_arg *arg)
@@ -24,16 +18,16 @@ static void reply_arg(struct reply *reply, const struct command_arg *arg)
     pairs += arg->flags != 0;
     pairs += arg->arg_count > 0;
     reply_map(reply, pairs);
-    reply_text(reply, "name", arg->name);
-    reply_text(reply, "type", command_arg_type_name(arg->type));
-    if (arg->display) reply_text(reply, "display_text", arg->display);
+    reply_field_text(reply, "name", arg->name);
+    reply_field_text(reply, "type", command_arg_type_name(arg->type));
+    if (arg->display) reply_field_text(reply, "display_text", arg->display);
     if (arg->key_spec >= 0) {
         reply_bulk_text(reply, "key_spec_index");
         reply_integer(reply, arg->key_spec);
     }
-    if (arg->token) reply_text(reply, "token", arg->token);
-    if (arg->since) reply_text(reply, "since", arg->since);
-    if (arg->deprecated_since) reply_text(reply, "deprecated_since", arg->deprecated_since);
+    if (arg->token) reply_field_text(reply, "token", arg->token);
+    if (arg->since) reply_field_text(reply, "since", arg->since);
+    if (arg->deprecated_since) reply_field_text(reply, "deprecated_since", arg->deprecated_since);
     if (arg->flags) {
         reply_bulk_text(reply, "flags");
         reply_set(reply, (uint64_t)__builtin_popcount(arg->flags));
@@ -77,18 +71,18 @@ static void reply_docs(struct reply *reply, const struct command *row)
     pairs += doc->arg_count > 0;
     pairs += subcommands > 0;
     reply_map(reply, pairs);
-    reply_text(reply, "summary", doc->summary);
-    reply_text(reply, "since", doc->since);
-    reply_text(reply, "group", doc->group);
-    reply_text(reply, "complexity", doc->complexity);
+    reply_field_text(reply, "summary", doc->summary);
+    reply_field_text(reply, "since", doc->since);
+    reply_field_text(reply, "group", doc->group);
+    reply_field_text(reply, "complexity", doc->complexity);
     if (deprecated || doc->syscmd) {
         reply_bulk_text(reply, "doc_flags");
         reply_set(reply, (uint64_t)deprecated + doc->syscmd);
         if (deprecated) reply_status(reply, "deprecated");
         if (doc->syscmd) reply_status(reply, "syscmd");
     }
-    if (deprecated) reply_text(reply, "deprecated_since", doc->deprecated_since);
-    if (doc->replaced_by) reply_text(reply, "replaced_by", doc->replaced_by);
+    if (deprecated) reply_field_text(reply, "deprecated_since", doc->deprecated_since);
+    if (doc->replaced_by) reply_field_text(reply, "replaced_by", doc->replaced_by);
     if (doc->history_count > 0) reply_history(reply, doc);
     if (doc->arg_count > 0) {
         reply_bulk_text(reply, "arguments");

@@ -20,22 +20,12 @@
 #include <ucontext.h>
 #endif
 
-/* gcc and clang tell sanitizers in different ways. */
-#ifndef __has_feature
-#define __has_feature(x) 0
-#endif
-#if defined(__SANITIZE_ADDRESS__) || __has_feature(address_sanitizer)
-#define WITH_ASAN 1
+#if __has_feature(address_sanitizer)
 #include <sanitizer/asan_interface.h>
 #include <sanitizer/common_interface_defs.h>
-#else
-#define WITH_ASAN 0
 #endif
-#if defined(__SANITIZE_THREAD__) || __has_feature(thread_sanitizer)
-#define WITH_TSAN 1
+#if __has_feature(thread_sanitizer)
 #include <sanitizer/tsan_interface.h>
-#else
-#define WITH_TSAN 0
 #endif
 
 struct side { /* one of the two between which control goes */
@@ -178,10 +168,10 @@ static void *first_frame(uintptr_t top, void (*enter)(struct fiber *), struct fi
 /* `is_last`: nobody comes back to `from`. */
 static void change(struct side *from, struct side *to, bool is_last)
 {
-#if WITH_ASAN
+#if __has_feature(address_sanitizer)
     __sanitizer_start_switch_fiber(is_last ? NULL : &from->asan_frames, to->bottom, to->size);
 #endif
-#if WITH_TSAN
+#if __has_feature(thread_sanitizer)
     __tsan_switch_to_fiber(to->tsan, 0);
 #endif
     (void)is_last;
@@ -190,14 +180,14 @@ static void change(struct side *from, struct side *to, bool is_last)
 #else
     CHECK(swapcontext(&from->context, &to->context) == 0);
 #endif
-#if WITH_ASAN
+#if __has_feature(address_sanitizer)
     __sanitizer_finish_switch_fiber(from->asan_frames, NULL, NULL);
 #endif
 }
 
 static void enter(struct fiber *fiber)
 {
-#if WITH_ASAN
+#if __has_feature(address_sanitizer)
     __sanitizer_finish_switch_fiber(NULL, &fiber->caller.bottom, &fiber->caller.size);
 #endif
     fiber->run(fiber->argument);
@@ -231,7 +221,7 @@ static void first_context(struct fiber *fiber)
 
 static void end_tsan(struct fiber *fiber)
 {
-#if WITH_TSAN
+#if __has_feature(thread_sanitizer)
     if (fiber->own.tsan) __tsan_destroy_fiber(fiber->own.tsan);
 #endif
     fiber->own.tsan = NULL;
@@ -293,7 +283,7 @@ struct fiber *fiber_begin(struct fibers *fibers, void (*run)(void *argument), vo
     fiber->run = run;
     fiber->argument = argument;
     fiber->ended = false;
-#if WITH_TSAN
+#if __has_feature(thread_sanitizer)
     if (!fiber->own.tsan) fiber->own.tsan = __tsan_create_fiber(0);
 #endif
 #if OWN_SWITCH
@@ -306,7 +296,7 @@ struct fiber *fiber_begin(struct fibers *fibers, void (*run)(void *argument), vo
 
 static void release(struct fiber *fiber)
 {
-#if WITH_TSAN
+#if __has_feature(thread_sanitizer)
     if (!fiber->ended || ++fiber->tsan_uses == TSAN_USES_MAX) end_tsan(fiber);
 #endif
     fiber->run = NULL;
@@ -318,7 +308,7 @@ bool fiber_go_on(struct fiber *fiber)
 {
     CHECK(fiber->run && !fiber->runs);
     fiber->runs = true;
-#if WITH_TSAN
+#if __has_feature(thread_sanitizer)
     fiber->caller.tsan = __tsan_get_current_fiber();
 #endif
     change(&fiber->caller, &fiber->own, false);
@@ -337,7 +327,7 @@ void fiber_stop(struct fiber *fiber)
 void fiber_drop(struct fiber *fiber)
 {
     CHECK(fiber->run && !fiber->runs);
-#if WITH_ASAN
+#if __has_feature(address_sanitizer)
     __asan_unpoison_memory_region(fiber->own.bottom, fiber->own.size);
 #endif
     release(fiber);

@@ -148,17 +148,12 @@ static void begin_phase(struct shard *shard, enum phase phase, uint16_t first, u
     atomic_store(&shard->node->reshard_waiting, actors);
 }
 
-static uint16_t most(uint16_t a, uint16_t b)
-{
-    return a > b ? a : b;
-}
-
 /* False: no memory. */
 static bool phase_words(const struct shard *shard, uint16_t to, uint64_t *words)
 {
     const struct reshard *reshard = shard->reshard;
     words[0] = reshard->to;
-    words[1] = most(reshard->from, reshard->to);
+    words[1] = (uint16_t)max_i64(reshard->from, reshard->to);
     if (reshard->phase != PHASE_MOVE) return true;
     /* Those who leave give all; the others what they have above the mean. */
     uint64_t mean = (atomic_load(&shard->node->client_count) + reshard->to - 1) / reshard->to;
@@ -294,7 +289,7 @@ static void advance(struct shard *shard)
     struct reshard *reshard = shard->reshard;
     uint16_t from = reshard->from, to = reshard->to;
     switch (reshard->phase) {
-    case PHASE_MEET: begin_phase(shard, PHASE_MOVE, 0, most(from, to)); break;
+    case PHASE_MEET: begin_phase(shard, PHASE_MOVE, 0, (uint16_t)max_i64(from, to)); break;
     case PHASE_MOVE:
         if (to < from)
             begin_phase(shard, PHASE_FORGET, 0, to);

@@ -309,11 +309,6 @@ static void read_time(struct shard *shard)
     meter_turn_begin(shard);
 }
 
-static int64_t sooner(int64_t a, int64_t b)
-{
-    return a < b ? a : b;
-}
-
 /* Monotonic: when the first deadline comes in the partitions that it keeps house for. */
 static int64_t next_expiry_us(const struct shard *shard)
 {
@@ -335,15 +330,15 @@ static int64_t deadline(const struct shard *shard, int64_t max_wait_us)
         shard->evicts_more || shard->script_waits || now < shard->spins_until_us || shard->answering ||
         shard->tracking.is_due || shard->decays_left || shard->input_waiters)
         return now;
-    int64_t at = sooner(sooner(shard->next_cron_us, shard->census_at_us), next_expiry_us(shard));
-    if (shard->pause_until_us) at = sooner(at, shard->pause_until_us);
-    if (UNLIKELY(shard->disk_waiters || eval_awaits_disk(shard))) at = sooner(at, now + DISK_WAIT_POLL_US);
-    if (UNLIKELY(shard->queue_waiters != NULL)) at = sooner(at, backpressure_poll_us(shard));
+    int64_t at = min_i64(min_i64(shard->next_cron_us, shard->census_at_us), next_expiry_us(shard));
+    if (shard->pause_until_us) at = min_i64(at, shard->pause_until_us);
+    if (UNLIKELY(shard->disk_waiters || eval_awaits_disk(shard))) at = min_i64(at, now + DISK_WAIT_POLL_US);
+    if (UNLIKELY(shard->queue_waiters != NULL)) at = min_i64(at, backpressure_poll_us(shard));
     for (unsigned left = shard->hooked.due_us; left; left &= left - 1)
-        at = sooner(at, hooks_first(shard, left)->due_us(shard));
+        at = min_i64(at, hooks_first(shard, left)->due_us(shard));
     if (at == SERVICE_AT_ONCE) return now;
-    if (shard->wait_deadlines) at = sooner(at, shard->wait_deadlines->key);
-    return sooner(at, now + max_wait_us);
+    if (shard->wait_deadlines) at = min_i64(at, shard->wait_deadlines->key);
+    return min_i64(at, now + max_wait_us);
 }
 
 int64_t shard_lie_down(struct shard *shard, int64_t max_wait_us)
@@ -360,7 +355,7 @@ int64_t shard_lie_down(struct shard *shard, int64_t max_wait_us)
     }
     bool knocked = atomic_load_explicit(&door->knocked, memory_order_relaxed) && !MUTANT(sleeps_on_knock);
     if ((!knocked && mail_is_empty(shard)) || MUTANT(sleeps_on_mail))
-        return sooner(until, next_expiry_us(shard));
+        return min_i64(until, next_expiry_us(shard));
     MARK("shard.mail_before_sleep");
     atomic_store_explicit(&door->sleeping, false, memory_order_relaxed);
     return shard->now_monotonic_us;

@@ -3,12 +3,6 @@
 #include "command/stream/stream.h"
 #include "store/mutate/mutate_producers.h"
 
-static void field(struct reply *reply, const char *name, int64_t value)
-{
-    reply_bulk_text(reply, name);
-    reply_integer(reply, value);
-}
-
 static void field_text(struct reply *reply, const char *name, struct slice value)
 {
     reply_bulk_text(reply, name);
@@ -99,8 +93,8 @@ static void reply_group(struct command_context *ctx, const struct value *stream,
     field_text(reply, "name", stream_group_name(group));
     field_id(reply, "last-delivered-id", group->last_id);
     reply_progress(ctx, stream, group);
-    field(reply, "pel-count", group->pending.count);
-    if (shows_nacked) field(reply, "nacked-count", nacked);
+    reply_field_integer(reply, "pel-count", group->pending.count);
+    if (shows_nacked) reply_field_integer(reply, "nacked-count", nacked);
     reply_pending(reply, stream, &group->pending, true, limit);
     reply_bulk_text(reply, "consumers");
     reply_array(reply, count_consumers(stream, group));
@@ -109,9 +103,9 @@ static void reply_group(struct command_context *ctx, const struct value *stream,
         if (consumer->is_released) continue;
         reply_map(reply, 5);
         field_text(reply, "name", stream_consumer_name(consumer));
-        field(reply, "seen-time", consumer->seen_ms);
-        field(reply, "active-time", consumer->active_ms);
-        field(reply, "pel-count", consumer->pending.count);
+        reply_field_integer(reply, "seen-time", consumer->seen_ms);
+        reply_field_integer(reply, "active-time", consumer->active_ms);
+        reply_field_integer(reply, "pel-count", consumer->pending.count);
         reply_pending(reply, stream, &consumer->pending, false, limit);
     }
 }
@@ -135,7 +129,7 @@ static void reply_everything(struct command_context *ctx, const struct value *st
 static void reply_edges(struct reply *reply, const struct value *stream)
 {
     struct stream_entry entry;
-    field(reply, "groups", stream_group_count(stream));
+    reply_field_integer(reply, "groups", stream_group_count(stream));
     reply_bulk_text(reply, "first-entry");
     if (stream_first(stream, &entry))
         stream_reply_entry(reply, &entry);
@@ -163,12 +157,12 @@ static void reply_producers(struct reply *reply, const struct entry *entry)
         producers += live > 0;
         receipts += live;
     }
-    field(reply, "idmp-duration", limits.duration_s);
-    field(reply, "idmp-maxsize", limits.size);
-    field(reply, "pids-tracked", producers);
-    field(reply, "iids-tracked", receipts);
-    field(reply, "iids-added", table ? (int64_t)table->counts.added : 0);
-    field(reply, "iids-duplicates", table ? (int64_t)table->counts.duplicates : 0);
+    reply_field_integer(reply, "idmp-duration", limits.duration_s);
+    reply_field_integer(reply, "idmp-maxsize", limits.size);
+    reply_field_integer(reply, "pids-tracked", producers);
+    reply_field_integer(reply, "iids-tracked", receipts);
+    reply_field_integer(reply, "iids-added", table ? (int64_t)table->counts.added : 0);
+    reply_field_integer(reply, "iids-duplicates", table ? (int64_t)table->counts.duplicates : 0);
 }
 
 /* [FULL [COUNT n]]; 0: all. */
@@ -200,12 +194,12 @@ void cmd_xinfo_stream(struct command_context *ctx)
      * demand. */
     const bool shows_producers = stream_producers(stream) || ctx->config->stream_info_extended;
     reply_map(ctx->reply, (full ? 9 : 10) + (shows_producers ? PRODUCER_FIELDS : 0));
-    field(ctx->reply, "length", (int64_t)stream_count(stream));
-    field(ctx->reply, "radix-tree-keys", chunks);
-    field(ctx->reply, "radix-tree-nodes", (int64_t)chunks + 1);
+    reply_field_integer(ctx->reply, "length", (int64_t)stream_count(stream));
+    reply_field_integer(ctx->reply, "radix-tree-keys", chunks);
+    reply_field_integer(ctx->reply, "radix-tree-nodes", (int64_t)chunks + 1);
     field_id(ctx->reply, "last-generated-id", state.last);
     field_id(ctx->reply, "max-deleted-entry-id", state.max_deleted);
-    field(ctx->reply, "entries-added", (int64_t)state.added);
+    reply_field_integer(ctx->reply, "entries-added", (int64_t)state.added);
     field_id(ctx->reply, "recorded-first-entry-id", first.id);
     if (shows_producers) reply_producers(ctx->reply, &entry);
     if (full)
@@ -226,8 +220,8 @@ void cmd_xinfo_groups(struct command_context *ctx)
         const struct stream_group *group = stream_group_at(&entry.value, i);
         reply_map(ctx->reply, 6);
         field_text(ctx->reply, "name", stream_group_name(group));
-        field(ctx->reply, "consumers", count_consumers(&entry.value, group));
-        field(ctx->reply, "pending", group->pending.count);
+        reply_field_integer(ctx->reply, "consumers", count_consumers(&entry.value, group));
+        reply_field_integer(ctx->reply, "pending", group->pending.count);
         field_id(ctx->reply, "last-delivered-id", group->last_id);
         reply_progress(ctx, &entry.value, group);
     }
@@ -250,8 +244,8 @@ void cmd_xinfo_consumers(struct command_context *ctx)
         if (consumer->active_ms != STREAM_NEVER_ACTIVE) inactive_ms = ctx->now_ms - consumer->active_ms;
         reply_map(ctx->reply, 4);
         field_text(ctx->reply, "name", stream_consumer_name(consumer));
-        field(ctx->reply, "pending", consumer->pending.count);
-        field(ctx->reply, "idle", idle_ms > 0 ? idle_ms : 0);
-        field(ctx->reply, "inactive", inactive_ms);
+        reply_field_integer(ctx->reply, "pending", consumer->pending.count);
+        reply_field_integer(ctx->reply, "idle", idle_ms > 0 ? idle_ms : 0);
+        reply_field_integer(ctx->reply, "inactive", inactive_ms);
     }
 }

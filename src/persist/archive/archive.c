@@ -21,11 +21,6 @@
 #define PATIENCE_US 30000000
 #define FAMILY_MAX  3
 
-static int64_t sooner(int64_t a, int64_t b)
-{
-    return a < b ? a : b;
-}
-
 /* ---- telling ---- */
 
 void archive_say(struct archive *a, enum config_log level, const char *format, ...)
@@ -310,11 +305,11 @@ int64_t archive_lie_down(struct archive *a)
 {
     struct archive *family[FAMILY_MAX];
     if (a->looks_again) return a->now_us;
-    int64_t at = sooner(bucket_deadline_us(a->bucket), a->watched_us + WATCH_US);
+    int64_t at = min_i64(bucket_deadline_us(a->bucket), a->watched_us + WATCH_US);
     for (size_t k = list_family(a, family); k-- > 0;) {
         const struct task *tasks[] = {&family[k]->main, &family[k]->imager, &family[k]->sweeper};
         for (size_t i = 0; i < ARRAY_LEN(tasks); i++)
-            if (tasks[i]->fiber) at = sooner(at, tasks[i]->until_us);
+            if (tasks[i]->fiber) at = min_i64(at, tasks[i]->until_us);
     }
     return at;
 }
@@ -441,7 +436,7 @@ static bool read_settings(struct archive *a, const struct config *config, char e
     if (!read_duration("archive-interval", &config->archive_interval, 10000, &s->interval_us, error) ||
         !read_duration("archive-lease", &config->archive_lease, 30000, &s->lease_us, error))
         return false;
-    s->interval_us = sooner(s->interval_us, s->lease_us / 3); /* each renewal may as well carry the changes */
+    s->interval_us = min_i64(s->interval_us, s->lease_us / 3); /* each renewal also carries the changes */
     return read_duration("archive-keep-time", &config->archive_keep_time, s->interval_us, &s->keep_us,
                          error) &&
            read_duration("archive-grace", &config->archive_grace, 2 * s->interval_us, &s->grace_us, error);
@@ -452,7 +447,7 @@ static bool equip(struct archive *a, const struct config *config, char error[ARC
     char why[BUCKET_ERROR_MAX];
     const struct bucket_settings settings = {.url = config->archive_url.ptr,
                                              .environment = a->host.environment,
-                                             .patience_us = sooner(PATIENCE_US, a->settings.grace_us / 4)};
+                                             .patience_us = min_i64(PATIENCE_US, a->settings.grace_us / 4)};
     a->bucket = bucket_open(a->io, &settings, why);
     if (!a->bucket) {
         snprintf(error, ARCHIVE_SENTENCE_MAX, "archive-url: %s", why);

@@ -24,22 +24,17 @@
 #define LATE_INTERVALS 5 /* behind: before that it is no reason for a disk to be full */
 #define ROOM_SEGMENTS  8 /* that have to fit on the disk, beside two images */
 
-static uint64_t least(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
 /* ---- parts ---- */
 
 static uint64_t object_bytes(const struct archive *a)
 {
-    return least(a->settings.object_bytes, archive_object_room(a));
+    return min_u64(a->settings.object_bytes, archive_object_room(a));
 }
 
 /* An object ends with the part that makes it full, so a part is a fraction of its room. */
 static uint64_t part_bytes(const struct archive *a)
 {
-    return least(least(MANIFEST_PART_MAX, a->settings.object_bytes), archive_object_room(a) / 4);
+    return min_u64(min_u64(MANIFEST_PART_MAX, a->settings.object_bytes), archive_object_room(a) / 4);
 }
 
 /* For a buffer that has grown under a larger maxmemory, perhaps that of an earlier writer. */
@@ -57,7 +52,7 @@ static enum added add_part(struct task *task, struct walk *walk, uint64_t end, u
 {
     struct archive *a = task->archive;
     const struct log_name *file = &walk->file;
-    size_t len = (size_t)least(end - walk->at, part_bytes(a));
+    size_t len = (size_t)min_u64(end - walk->at, part_bytes(a));
     struct manifest_part part = {chain,          file->number, file->before,  file->run,
                                  file->is_image, walk->at,     (uint32_t)len, 0};
     if (!task_reserve(task, &task->plain, len) ||
@@ -146,7 +141,7 @@ static bool is_image_due(const struct archive *a)
     const struct manifest_image *last = manifest_last_image(&a->next);
     uint64_t bytes = head->log_bytes - last->log_bytes;
     int64_t since_ms = archive_time_ms(a) - last->from_ms; /* negative: a clock was wrong */
-    int64_t age_us = (int64_t)least(IMAGE_AGE_US, (uint64_t)a->settings.keep_us / 2);
+    int64_t age_us = (int64_t)min_u64(IMAGE_AGE_US, (uint64_t)a->settings.keep_us / 2);
     return (bytes >= last->bytes && bytes >= a->settings.image_after) ||
            head->span_count > MANIFEST_SPANS_MAX / 2 ||
            (head->changed_ms > last->from_ms && since_ms >= age_us / 1000) ||
@@ -595,7 +590,7 @@ static void weigh(struct archive *a, const struct log_view *view, const struct w
         }
         io_dir_free(entries, count);
     }
-    report->lag_bytes -= least(report->lag_bytes, end->bytes);
+    report->lag_bytes -= min_u64(report->lag_bytes, end->bytes);
     if (a->upload.state == UPLOAD_RUNS && !manifest_is_based(&a->stored))
         report->lag_bytes += a->upload.image.bytes - a->upload.walk.at;
 }
@@ -612,7 +607,7 @@ void ship_watch(struct archive *a)
     uint64_t kept_from = atomic_load(&a->log->kept_from);
     struct walk_point end = a->stored.head.end;
     if (end.run != view.segment.run || end.segment != kept_from)
-        end = (struct walk_point){.segment = least(kept_from, view.image)};
+        end = (struct walk_point){.segment = min_u64(kept_from, view.image)};
     weigh(a, &view, &end);
     if (!report->held_bytes || kept_from == LOG_KEEPS_NOTHING ||
         a->now_us < report->covered_us + LATE_INTERVALS * a->settings.interval_us)

@@ -42,11 +42,6 @@ void log_say(struct log *log, enum config_log level, const char *format, ...)
     log->host.say(log->host.context, level, line);
 }
 
-static int64_t sooner(int64_t a, int64_t b)
-{
-    return a < b ? a : b;
-}
-
 uint64_t log_segment_bytes(const struct log *log)
 {
     const uint64_t maxmemory = atomic_load_explicit(&log->maxmemory_bytes, memory_order_relaxed);
@@ -274,7 +269,7 @@ static bool take(struct log *log)
         chunk->block.epoch = log->taken;
     }
     units.last->block.flags = LOG_BLOCK_EPOCH_ENDS;
-    log->take_us = sooner(sooner(log->now_us - since_us, IDLE_US) * TAKE_BYTES / bytes, TAKE_US);
+    log->take_us = min_i64(min_i64(log->now_us - since_us, IDLE_US) * TAKE_BYTES / bytes, TAKE_US);
     if (log->take_us < TAKE_MIN_US) log->take_us = TAKE_MIN_US;
     log->segment.chunks = units;
     log->spares.last_write_bytes = (uint64_t)bytes;
@@ -421,7 +416,7 @@ static bool gathers(struct log *log)
         units += atomic_load_explicit(&log->lanes[i].units, memory_order_relaxed);
     uint32_t arrived = units - log->units;
     log->gathers = arrived && arrived < log->group - log->group / 8 && !is_awaited(log) &&
-                   log->now_us < log->synced_us + sooner(log->sync_us / GATHER_PART, GATHER_US);
+                   log->now_us < log->synced_us + min_i64(log->sync_us / GATHER_PART, GATHER_US);
     if (!log->gathers && arrived) {
         /* One that was small by chance must not keep them apart. */
         log->group = arrived > log->group ? arrived : log->group - (log->group - arrived) / 4;
@@ -763,14 +758,14 @@ static int64_t next_look(const struct log *log)
     /* A change counts as old as the last look: the first one after a rest must not seem late. */
     int64_t at = log->now_us + (is_everysec ? SYNC_US : IDLE_US);
     if (log->ended || log->gathers || (log->ends && !log->segment.then))
-        at = sooner(at, log->now_us + BUSY_US);
-    if (log->segment.awaits_spill) at = sooner(at, log->now_us + SPILL_US);
-    if (log->state == LOG_FAILED || log->state == LOG_ASKS) at = sooner(at, log->now_us + RETRY_US / 10);
-    if (log->is_active) at = sooner(at, log->taken_us + log->take_us);
+        at = min_i64(at, log->now_us + BUSY_US);
+    if (log->segment.awaits_spill) at = min_i64(at, log->now_us + SPILL_US);
+    if (log->state == LOG_FAILED || log->state == LOG_ASKS) at = min_i64(at, log->now_us + RETRY_US / 10);
+    if (log->is_active) at = min_i64(at, log->taken_us + log->take_us);
     static const int64_t ages_us[] = {SYNC_US, LATE_US};
     int64_t since_us = oldest_us(log);
     for (int i = 0; i < 2 && since_us && is_everysec; i++)
-        if (since_us + ages_us[i] > log->now_us) at = sooner(at, since_us + ages_us[i]);
+        if (since_us + ages_us[i] > log->now_us) at = min_i64(at, since_us + ages_us[i]);
     return at > log->now_us ? at : log->now_us + BUSY_US;
 }
 

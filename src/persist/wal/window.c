@@ -5,12 +5,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#define WINDOW_BYTES (1U << 20)
+#include "base/check.h"
 
-static uint64_t least(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
+#define WINDOW_BYTES (1U << 20)
 
 void log_window_open(struct log_window *window, struct io *io, const char *path)
 {
@@ -47,8 +44,8 @@ struct slice log_window_view(struct log_window *window, uint64_t at, uint64_t le
 {
     if (window->error || at >= window->file_bytes) return SLICE("");
     const uint64_t left = window->file_bytes - at;
-    if (at < window->at || at + least(len, left) > window->at + window->len)
-        window->error = fill(window, at, least(len > WINDOW_BYTES ? len : WINDOW_BYTES, left));
+    if (at < window->at || at + min_u64(len, left) > window->at + window->len)
+        window->error = fill(window, at, min_u64(len > WINDOW_BYTES ? len : WINDOW_BYTES, left));
     if (window->error) return SLICE("");
     return (struct slice){window->buffer + (at - window->at), window->at + window->len - at};
 }

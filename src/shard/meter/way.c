@@ -1,11 +1,6 @@
 /* Where a command's time has gone; see way.h. */
 #include "shard/internal.h"
 
-static int64_t at_least(int64_t time_us, int64_t least_us)
-{
-    return time_us > least_us ? time_us : least_us;
-}
-
 void way_drop(struct way *way)
 {
     if (!way->link) return;
@@ -16,15 +11,15 @@ void way_drop(struct way *way)
 
 static void release(struct way *way, int64_t held_us, int64_t now_us)
 {
-    way->released_us = at_least(now_us, way->ran_us);
-    way->held_us = held_us ? at_least(held_us, way->ran_us) : way->released_us;
+    way->released_us = max_i64(now_us, way->ran_us);
+    way->held_us = held_us ? max_i64(held_us, way->ran_us) : way->released_us;
 }
 
 static void end(struct shard *shard, struct way *way, int64_t now_us)
 {
     way_drop(way);
     if (!way->released_us) release(way, 0, now_us);
-    way->sent_us = at_least(now_us, way->released_us);
+    way->sent_us = max_i64(now_us, way->released_us);
     DCHECK(way_times(way).input_us >= 0 && way_times(way).sync_us >= 0 && way_times(way).output_us >= 0);
     if (way->ends) way->ends(shard, way);
 }
@@ -73,7 +68,7 @@ void way_stopped(struct shard *shard, struct session *session)
 
 void way_woken(struct shard *shard, struct session *session)
 {
-    session->way.woken_us = at_least(shard->span.start_us, session->way.stopped_us);
+    session->way.woken_us = max_i64(shard->span.start_us, session->way.stopped_us);
 }
 
 /* A transaction or script that stands still has not answered yet. */
