@@ -44,9 +44,8 @@ static const struct large_kind {
 enum { LARGE_EXPIRING = 6, LARGE_OBJECT, LARGE_ARRAY };
 enum { UNLINK_ON_SOURCE = 2, UNLINK_WHEN_CHOSEN };
 
-/* The last two are a part of the first. */
+/* The last two are a part of the first. set_up() finds their marks. */
 enum work { WORK_ALL, WORK_FIRST_ROWS, WORK_MEMBER_SCANS, WORK_KINDS };
-static const char *const mark_prefixes[WORK_KINDS] = {"work.", "json.search_step", "json.search_member"};
 
 struct cost {
     struct app app;
@@ -261,10 +260,11 @@ static void set_up(struct run *run)
 {
     struct cost *cost = cost_of(run);
 #ifdef WEFT_SIM
+    static const char *const prefixes[WORK_KINDS] = {"work.", "json.search_step", "json.search_member"};
     for (struct mark *const *at = mark_next(NULL); at; at = mark_next(at)) {
         CHECK(cost->counter_count < (int)ARRAY_LEN(cost->counters));
         for (enum work kind = 0; kind < WORK_KINDS; kind++)
-            if (!strncmp((*at)->name, mark_prefixes[kind], strlen(mark_prefixes[kind])))
+            if (!strncmp((*at)->name, prefixes[kind], strlen(prefixes[kind])))
                 cost->counters[cost->counter_count++] = (struct work_counter){kind, &(*at)->count};
     }
 #endif
