@@ -36,6 +36,9 @@
  *  7. The first entry of a large run counts its pins, and has RETIRED once the run was freed with pins. Who
  *     removes the last pin of a retired run pushes it on the stack `unpinned`. Other threads touch nothing
  *     else, and the page table has left page 0 before the first pin.
+ *  8. While huge pages are advised, the kernel can make any page resident again that is below top or shares
+ *     a huge page with it. So all of these are counted (slab_unused_hint, slab_huge_overhead_hint), and top
+ *     does not retreat. When the advice ends, the free ones among them turn dirty and go back once more.
  *
  * Compaction. What is left in sparse spans and mixed pages moves to a dense span of its class or, while the
  * class has few objects there, to other mixed pages.
@@ -51,14 +54,7 @@
 
 #include <string.h>
 
-#if defined(__SANITIZE_ADDRESS__)
-#define SLAB_ASAN 1
-#elif defined(__has_feature)
 #if __has_feature(address_sanitizer)
-#define SLAB_ASAN 1
-#endif
-#endif
-#ifdef SLAB_ASAN
 #include <sanitizer/asan_interface.h>
 #define POISON(p, len)   ASAN_POISON_MEMORY_REGION(p, len)
 #define UNPOISON(p, len) ASAN_UNPOISON_MEMORY_REGION(p, len)
@@ -69,6 +65,7 @@
 
 #define PAGE_BYTES    SLAB_PAGE_BYTES
 #define PAGE_UNITS    512u /* handles count units of 8 bytes */
+#define MB_PAGES 256u
 #define PAGES_MAX     (1u << 23)
 #define SPAN_PAGES    16u /* longest span */
 #define SMALL_CLASS   128u
@@ -93,10 +90,8 @@
 #define LOOSE_MIN     3u              /* pages: for less no compaction begins */
 #define OVERDRAFT     8192u           /* pages beyond a small limit, for what slab_reserve promised */
 #define CLASS_SLACK   (17u * CLASSES) /* pages: in each class a span that is not full, and a mixed page */
-#define HUGE_ON                                                                                              \
-    (16u                                                                                                     \
-     << 20) /* held bytes at which huge pages are advised; half of it takes the advice back              \
-                 */
+#define HUGE_ON       4096u           /* pages taken at which huge pages are advised, until half are left */
+#define HUGE_SPARSE   16u             /* beyond 1/16 of what is held, gaps are not worth huge pages */
 #define HUGE_BYTES (2u << 20)
 /* More than is needed: reservations are neighbours. If they were a multiple of a large power of two apart,
  * the same pages of all slabs would share few places in TLBs, and their page tables few in caches. */
@@ -126,7 +121,7 @@ struct page {
         uint32_t run_pages; /* free run (first and last page), large or gone run (first page) */
     };
     uint16_t bump : 14;  /* span: units ever handed out, mixed: up to which. Free run: its dirty pages,
-                            at most DIRTY_MANY */
+                            at most DIRTY_MANY. Gone run: 1 if it comes back dirty (invariant 8) */
     uint16_t dirty : 1;  /* this page is committed: invariant 5 */
     uint16_t listed : 1; /* span: in its list. Gone run: the page table's entries went, not the pages */
     uint8_t kind;
@@ -161,11 +156,12 @@ struct slab_state {
     bool fail_forever;
     bool hoards;
     bool compacts; /* slab_relocate is at work */
-    bool huge;
+    bool was_sparse; /* huge pages wait until the gaps are filled */
     uint8_t dense_eighths; /* compaction empties what is less full */
     uint8_t last_class;    /* that had no span with room */
     uint64_t bin_map[2];
-    uint8_t *prepared; /* the huge page that was made ready last */
+    uint32_t prepared; /* the number of the huge page that was made ready last */
+    uint32_t reached; /* pages at and above were not taken since top retreated */
     void *reserved;
     size_t reserved_len;
     struct slab_memory memory;
@@ -214,12 +210,7 @@ static inline uint8_t *page_ptr(struct slab *slab, uint32_t page)
 
 static void held_add(struct slab *slab, int64_t pages)
 {
-    struct slab_state *state = slab->state;
     slab->held_bytes += (uint64_t)(pages * (int64_t)PAGE_BYTES);
-    bool huge = slab->held_bytes >= (state->huge ? HUGE_ON / 2 : HUGE_ON);
-    if (LIKELY(huge == state->huge)) return;
-    size_t len = (size_t)state->page_limit * PAGE_BYTES;
-    if (!state->memory.huge || state->memory.huge(slab->base, len, huge)) state->huge = huge;
 }
 
 static void page_touch(struct slab *slab, uint32_t page)
@@ -352,16 +343,22 @@ static void mixed_join_hole(struct slab *slab, uint32_t page, unsigned from, uns
 
 /* ---- page runs ---- */
 
+/* How far above top a huge page is made ready, perhaps in vain. */
+static uint64_t ahead_bytes(uint64_t held_bytes)
+{
+    return held_bytes / 64 < HUGE_BYTES / 2 ? held_bytes / 64 : HUGE_BYTES / 2;
+}
+
 /* Whoever touches a huge page first waits until all of it is zeroed, and until the host of a virtual machine
  * has found memory for it (3 ms were seen). So somebody else makes the next one ready, shortly before. */
 static void prepare_huge(struct slab *slab)
 {
     struct slab_state *state = slab->state;
-    uint64_t ahead = slab->held_bytes / 64; /* what may be had in vain */
-    uintptr_t at = (uintptr_t)page_ptr(slab, state->top) + (ahead < HUGE_BYTES / 2 ? ahead : HUGE_BYTES / 2);
+    uintptr_t at = (uintptr_t)page_ptr(slab, state->top) + ahead_bytes(slab->held_bytes);
     uint8_t *next = (uint8_t *)(at & ~(uintptr_t)(HUGE_BYTES - 1));
-    if (next == state->prepared || next + HUGE_BYTES > page_ptr(slab, state->reach)) return;
-    state->prepared = next;
+    const uint32_t number = (uint32_t)(at / HUGE_BYTES);
+    if (number == state->prepared || next + HUGE_BYTES > page_ptr(slab, state->reach)) return;
+    state->prepared = number;
     state->memory.prepare(next, HUGE_BYTES);
 }
 
@@ -386,7 +383,9 @@ static void top_extend(struct slab *slab, uint32_t pages)
     if (state->pages == state->early && top > EARLY_PAGES) table_move(slab);
     memset(&state->pages[state->top], 0, pages * sizeof(struct page));
     state->top = top;
-    if (state->huge && state->memory.prepare) prepare_huge(slab);
+    if (!slab->huge_mb) return;
+    slab->huge_mb = (uint16_t)(top / MB_PAGES);
+    if (state->memory.prepare) prepare_huge(slab);
 }
 
 static uint32_t run_find(struct slab_state *state, uint32_t pages, uint32_t tries)
@@ -505,19 +504,32 @@ static bool run_leave(struct slab *slab, uint32_t run, uint32_t pages, uint32_t 
     return true;
 }
 
-/* What has gone back is free for use again. */
-static void gone_collect(struct slab_state *state)
+/* Counts all pages of a run that is in no bin as held, and links it. */
+static void run_join_dirty(struct slab *slab, uint32_t run, uint32_t pages)
 {
+    const uint32_t clean = pages - count_dirty(slab->state, run, pages);
+    for (uint32_t i = 0; i < pages; i++) slab->state->pages[run + i].dirty = 1;
+    slab->state->dirty_free += clean;
+    held_add(slab, clean);
+    run_join(slab->state, run, pages, pages);
+}
+
+/* What has gone back is free for use again. */
+static void gone_collect(struct slab *slab)
+{
+    struct slab_state *state = slab->state;
     while (state->gone && state->memory.is_back(state->pages[state->gone].prev)) {
         uint32_t run = state->gone;
         struct page *first = &state->pages[run];
         state->gone = first->next;
         state->gone_pages -= first->run_pages;
-        if (first->listed && run + first->run_pages == state->top) {
+        if (first->listed && !slab->huge_mb && run + first->run_pages == state->top) {
             /* slab_destroy() unpoisons only up to the top. */
             UNPOISON((uint8_t *)state + (size_t)run * PAGE_BYTES, (size_t)first->run_pages * PAGE_BYTES);
-            state->top = run;
+            state->top = state->reached = run;
             if (state->fill_at > run) state->fill_at = run;
+        } else if (first->bump) {
+            run_join_dirty(slab, run, first->run_pages);
         } else {
             run_join(state, run, first->run_pages, 0);
         }
@@ -560,9 +572,17 @@ static uint32_t run_find_clean(struct slab *slab, uint32_t pages)
     if (run == 0) run = run_find(state, pages, RUN_TRIES);
     if (run == 0 || state->pages[run].bump == 0) return run;
     run_clean(slab, run);
-    gone_collect(state);
+    gone_collect(slab);
     run = run_find(state, pages, RUN_TRIES);
     return run && state->pages[run].bump == 0 ? run : 0;
+}
+
+static bool advise_huge(struct slab *slab, bool on)
+{
+    const struct slab_state *state = slab->state;
+    if (!state->memory.huge(slab->base, (size_t)state->page_limit * PAGE_BYTES, on)) return false;
+    slab->huge_mb = on ? (uint16_t)(state->top / MB_PAGES) : 0;
+    return true;
 }
 
 /* Takes a run of `pages`; *taken_dirty of them are dirty. Its kinds are undefined. 0: no address space left.
@@ -570,7 +590,7 @@ static uint32_t run_find_clean(struct slab *slab, uint32_t pages)
 static uint32_t run_take(struct slab *slab, uint32_t pages, uint32_t *taken_dirty)
 {
     struct slab_state *state = slab->state;
-    gone_collect(state);
+    gone_collect(slab);
     if (pages + state->taken + state->gone_pages + state->kept > state->page_limit) return 0;
     DCHECK(state->promised == 0 ||
            (int64_t)state->taken + pages - state->promised_at <= (int64_t)state->promised);
@@ -586,6 +606,10 @@ static uint32_t run_take(struct slab *slab, uint32_t pages, uint32_t *taken_dirt
     state->dirty_free -= taken;
     if (state->dirty_free < state->dirty_low) state->dirty_low = state->dirty_free;
     state->taken += pages;
+    if (state->reached < run + pages) state->reached = run + pages;
+    if (UNLIKELY(!slab->huge_mb && state->taken >= HUGE_ON) && state->memory.huge &&
+        (!state->was_sparse || state->top - state->taken <= state->taken / (2 * HUGE_SPARSE)))
+        advise_huge(slab, true);
     *taken_dirty = taken;
     return run;
 }
@@ -627,11 +651,68 @@ static void clean_some(struct slab *slab, uint32_t visits)
     }
 }
 
+/* Ends the advice, and returns what huge pages may have filled (invariant 8). */
+static void huge_end(struct slab *slab)
+{
+    struct slab_state *state = slab->state;
+    if (!slab->huge_mb || !advise_huge(slab, false)) return;
+    for (uint32_t page = 1; page < state->top; page += pages_from(&state->pages[page])) {
+        struct page *head = &state->pages[page];
+        if (head->kind == KIND_GONE) head->bump = 1; /* it may have been returned before the advice ended */
+        if (head->kind != KIND_FREE) continue;
+        free_run_unlink(state, page);
+        run_join_dirty(slab, page, head->run_pages);
+    }
+    /* A huge page that was touched or prepared ends at most 3 MB beyond the last page taken. */
+    const uint32_t top = state->top, end = (uint32_t)min_u64(state->reached + 3 * MB_PAGES, state->reach);
+    if (end > top) {
+        top_extend(slab, end - top);
+        run_join_dirty(slab, top, end - top);
+    }
+    clean_some(slab, UINT32_MAX);
+}
+
+/* Called before `pages` are freed. */
+static void huge_end_if_small(struct slab *slab, uint32_t pages)
+{
+    if (slab->state->taken - pages >= HUGE_ON / 2) return;
+    slab->state->was_sparse = false;
+    huge_end(slab);
+}
+
+/* The gaps that huge pages can fill, if they are too many to keep; else 0. */
+static uint64_t sparse_bytes(uint64_t huge_mb, uint64_t held_bytes)
+{
+    return huge_mb << 20 > held_bytes + held_bytes / HUGE_SPARSE ? (huge_mb << 20) - held_bytes : 0;
+}
+
+RACES uint64_t slab_unused_hint(const struct slab *slab)
+{
+    const volatile struct slab *seen = slab;
+    const uint64_t held = seen->held_bytes, used = seen->used_bytes;
+    return (held > used ? held - used : 0) + sparse_bytes(seen->huge_mb, held);
+}
+
+/* Top is on average half a MB above huge_mb, and its huge page ends 1 MB later. The exact end depends on the
+ * slab's address, which differs between runs of the simulator. */
+RACES uint64_t slab_huge_overhead_hint(const struct slab *slab)
+{
+    const volatile struct slab *seen = slab;
+    const uint64_t huge_mb = seen->huge_mb, held = seen->held_bytes;
+    const uint64_t end = (huge_mb << 20) + HUGE_BYTES * 3 / 4 + ahead_bytes(held);
+    return huge_mb && end > held ? end - held - sparse_bytes(huge_mb, held) : 0;
+}
+
 void slab_trim(struct slab *slab)
 {
-    gone_collect(slab->state);
+    gone_collect(slab);
     clean_some(slab, UINT32_MAX);
-    gone_collect(slab->state);
+    if (sparse_bytes(slab->huge_mb, slab->held_bytes)) {
+        slab->state->was_sparse = true;
+        huge_end(slab);
+    }
+    huge_end_if_small(slab, 0);
+    gone_collect(slab);
 }
 
 bool slab_is_returning_pages(const struct slab *slab)
@@ -643,6 +724,7 @@ bool slab_is_returning_pages(const struct slab *slab)
 static void run_give(struct slab *slab, uint32_t run, uint32_t pages, uint32_t dirty)
 {
     struct slab_state *state = slab->state;
+    huge_end_if_small(slab, pages);
     uint64_t keep = slab->held_bytes / PAGE_BYTES / 64;
     const bool is_frugal = slab->is_tight && state->pages[run].kind != KIND_LARGE;
     keep = keep < DIRTY_MIN && !is_frugal ? DIRTY_MIN : keep > DIRTY_MAX ? DIRTY_MAX : keep;
@@ -689,6 +771,7 @@ static slab_handle large_alloc(struct slab *slab, size_t size)
 static void large_give(struct slab *slab, uint32_t run, uint32_t pages)
 {
     struct slab_state *state = slab->state;
+    huge_end_if_small(slab, pages);
     slab->used_bytes -= (uint64_t)pages * PAGE_BYTES;
     if (pages > DIRTY_MAX || state->dirty_free + pages > DIRTY_MAX) {
         state->taken -= pages;
@@ -1255,7 +1338,7 @@ static void top_retreat(struct slab *slab)
 {
     struct slab_state *state = slab->state;
     const struct page *last = &state->pages[state->top - 1];
-    if (last->kind != KIND_FREE || last->run_pages < TABLE_ENTRIES) return;
+    if (slab->huge_mb || last->kind != KIND_FREE || last->run_pages < TABLE_ENTRIES) return;
     uint32_t run = state->top - last->run_pages, more = -state->top % TABLE_ENTRIES, room = gone_room(state);
     if (state->pages[run].bump > 0 || room < TABLE_ENTRIES) return;
     free_run_unlink(state, run);
@@ -1274,10 +1357,10 @@ static void top_retreat(struct slab *slab)
 void slab_decay(struct slab *slab)
 {
     struct slab_state *state = slab->state;
-    gone_collect(state);
+    gone_collect(slab);
     top_retreat(slab);
     if (state->dirty_low > 0) clean_some(slab, DECAY_VISITS);
-    gone_collect(state);
+    gone_collect(slab);
     state->dirty_low = state->dirty_free;
     slab->is_tight = false;
 }

@@ -44,6 +44,7 @@ struct slab {
     struct slab_state *state; /* slab.c's own */
     bool has_meta;            /* its owner's to set while it is empty: see types/meta.h */
     bool is_tight;            /* few free pages stay. Its owner sets it, and slab_decay() clears it */
+    uint16_t huge_mb;         /* while huge pages are advised, the range in use, rounded down; else 0 */
     uint32_t retired_pages;   /* of used_bytes: freed, but kept for pins */
 };
 
@@ -116,6 +117,10 @@ void slab_collect(struct slab *slab);        /* frees the retired allocations th
 void slab_pin_again(struct slab_pin pin); /* it then takes one more slab_unpin() */
 bool slab_unpin(struct slab_pin pin);     /* true: slab_collect() now has work */
 bool slab_can_collect(const struct slab *slab);
+/* Bytes that may be resident and are not allocated: those that compaction and slab_trim() can return, and
+ * those that huge pages cost even in a dense slab. */
+uint64_t slab_unused_hint(const struct slab *slab);
+uint64_t slab_huge_overhead_hint(const struct slab *slab);
 
 static inline uint64_t slab_retired_bytes(const struct slab *slab)
 {

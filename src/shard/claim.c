@@ -25,7 +25,7 @@ bool claim_is_bounded(const struct shard *shard)
 int64_t claim_missing_bytes(const struct shard *shard, int64_t needed)
 {
     int64_t bytes = memory_excess(shard) + needed;
-    KEYSPACE_EACH(partition, shard->node->partitions) bytes += (int64_t)partition_unused_hint(partition);
+    KEYSPACE_EACH(partition, shard->node->partitions) bytes += (int64_t)slab_unused_hint(&partition->slab);
     return bytes - (int64_t)share_bytes(SHARE_UNUSED_PAGES, shard->config.maxmemory_bytes) -
            claim_exempt_bytes(shard);
 }

@@ -52,9 +52,13 @@ static bool compact(struct shard *shard, uint64_t work)
 static uint64_t surplus_bytes(const struct shard *shard)
 {
     const uint64_t allowed = pool_share_bytes(shard, SHARE_UNUSED_PAGES);
-    uint64_t unused = 0;
-    KEYSPACE_EACH(partition, shard->node->partitions) unused += partition_unused_hint(partition);
-    atomic_store_explicit(&shard->node->pool.unused_bytes, (int64_t)unused, memory_order_relaxed);
+    uint64_t unused = 0, overhead = 0;
+    KEYSPACE_EACH(partition, shard->node->partitions) {
+        unused += slab_unused_hint(&partition->slab);
+        overhead += slab_huge_overhead_hint(&partition->slab);
+    }
+    atomic_store_explicit(&shard->node->pool.unused_bytes, (int64_t)(unused + overhead),
+                          memory_order_relaxed);
     return unused > allowed ? unused - allowed : 0;
 }
 

@@ -211,13 +211,6 @@ RACES uint64_t partition_seems_to_have(const struct partition *partition, uint8_
     return *(const volatile uint32_t *)&seen_keyspace(partition, db)->table.count;
 }
 
-RACES uint64_t partition_unused_hint(const struct partition *partition)
-{
-    const volatile struct slab *slab = &partition->slab;
-    const uint64_t held = slab->held_bytes, used = slab->used_bytes;
-    return held > used ? held - used : 0;
-}
-
 RACES uint64_t partition_count_hint(const struct partition *partition, bool only_volatile)
 {
     const volatile struct keyspace *first = &partition->first, *others = partition->others;

@@ -356,8 +356,6 @@ void partition_read_tally(const struct partition *partition, uint8_t db, struct 
 uint64_t partition_seems_to_have(const struct partition *partition, uint8_t db);
 /* The same for all databases together: their keys, or only those with a TTL. */
 uint64_t partition_count_hint(const struct partition *partition, bool only_volatile);
-/* The same for the bytes of its resident pages that are not allocated. */
-uint64_t partition_unused_hint(const struct partition *partition);
 /* Does something wait to be freed? Also for those who do not hold it: then it is a hint. */
 bool partition_has_pending(const struct partition *partition);
 /* Frees about `work` allocations of what waits to be freed (pending.c: large values); true when more waits.

@@ -4,14 +4,10 @@ import os
 import pathlib
 import signal
 import subprocess
-import sys
 
 from harness import Skip, true, wait_until
 
 LIMIT_MB = int(os.environ.get('WEFT_HEADROOM_MB', '48'))
-# A server's `prefix`. 41 is PR_SET_THP_DISABLE.
-WITHOUT_HUGE_PAGES = [sys.executable, '-c', 'import ctypes, os, sys; ctypes.CDLL(None).prctl(41, 1, 0, 0, 0); '
-                      'os.execvp(sys.argv[1], sys.argv[1:])']
 
 
 def check_peak(server, what, backlog_mb=0, limit_mb=LIMIT_MB):

@@ -9,7 +9,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 from cluster import Cluster, start_member  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, wait_home  # noqa: E402
-from peaks import WITHOUT_HUGE_PAGES, check_peak, save, starved  # noqa: E402
+from peaks import check_peak, save, starved  # noqa: E402
 from samples import refuses  # noqa: E402
 
 suite = Suite('large-keys')
@@ -239,10 +239,7 @@ def a_bulk_write_evicts_first_from_all_partitions(t):
 
 @suite.test
 def a_large_write_waits_for_the_pages_that_it_has_freed(t):
-    """During so long a wait, huge pages could make returned pages resident again, which no account shows."""
-    server = t.start([*LIMIT, *EVICTS, '--appendonly', 'yes', '--auto-aof-rewrite-percentage', 0], start=False)
-    server.prefix = WITHOUT_HUGE_PAGES
-    server.start()
+    server = t.start([*LIMIT, *EVICTS, '--appendonly', 'yes', '--auto-aof-rewrite-percentage', 0])
     c = server.conn(timeout=300)
     fill(c, 78, '{t}')
     c('WAITAOF', 1, 0, 0)

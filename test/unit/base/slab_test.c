@@ -475,6 +475,73 @@ static void huge_pages_ahead(void **unused)
     huge_now = 0;
 }
 
+/* Does what the kernel may do: makes a range resident, if huge pages are advised. */
+static void collapse(struct slab *slab, size_t len)
+{
+    if (huge_now) assert_int_equal(madvise(slab->base, len, MADV_POPULATE_WRITE), 0);
+}
+
+static uint64_t counted_bytes(const struct slab *slab)
+{
+    return slab->used_bytes + slab_unused_hint(slab) + slab_huge_overhead_hint(slab);
+}
+
+/* The gaps that huge pages can fill are counted. A trim returns them, even those that were already on their
+ * way, and the advice waits until they are in use again. */
+static void huge_pages_in_gaps(void **unused)
+{
+    constexpr size_t MB = 1 << 20;
+    constexpr size_t COUNT = 48;
+    for (int is_late = 0; is_late < 2; is_late++) {
+        struct slab_memory memory = is_late ? late_memory : map_memory;
+        struct slab slab;
+        slab_handle handles[COUNT];
+        memory.huge = count_huge;
+        assert_int_equal(slab_init(&slab, &memory, 128 * MB), 0);
+        for (size_t i = 0; i < COUNT; i++) handles[i] = slab_alloc(&slab, MB);
+        slab_trim(&slab);
+        assert_int_equal(huge_now, 1);
+        assert_true(slab_unused_hint(&slab) < MB); /* a dense slab gives defragmentation nothing to do */
+
+        for (size_t i = 0; i < COUNT; i += 2) slab_free(&slab, handles[i], MB);
+        late_finish(late_asked);
+        collapse(&slab, (COUNT + 2) * MB);
+        assert_true(resident_bytes(&slab, 128 * MB) <= counted_bytes(&slab) + MB);
+
+        for (int i = 0; i < 200; i++) slab_trim(&slab);
+        late_finish(late_asked);
+        assert_int_equal(huge_now, 0);
+        assert_true(counted_bytes(&slab) < (COUNT / 2 + 1) * MB);
+        assert_true(resident_bytes(&slab, 128 * MB) <= counted_bytes(&slab));
+
+        for (size_t i = 0; i < COUNT / 2 + 4; i++) {
+            if (i <= COUNT / 2) assert_int_equal(huge_now, 0);
+            assert_true(slab_alloc(&slab, MB) != 0);
+        }
+        assert_int_equal(huge_now, 1);
+        slab_destroy(&slab);
+        huge_now = 0;
+    }
+}
+
+/* Each end of the advice returns the pages above the last one in use. That must not use up address space. */
+static void huge_pages_on_and_off(void **unused)
+{
+    constexpr size_t VALUE_BYTES = 20 << 20;
+    struct slab_memory memory = map_memory;
+    struct slab slab;
+    memory.huge = count_huge;
+    assert_int_equal(slab_init(&slab, &memory, 256u << 20), 0);
+    for (int i = 0; i < 50; i++) {
+        const slab_handle value = slab_alloc(&slab, VALUE_BYTES);
+        assert_int_equal(huge_now, 1);
+        assert_true(counted_bytes(&slab) < VALUE_BYTES + (6 << 20));
+        slab_free(&slab, value, VALUE_BYTES);
+        assert_int_equal(huge_now, 0);
+    }
+    slab_destroy(&slab);
+}
+
 static void no_address_space(void **unused)
 {
     struct slab slab;
@@ -595,6 +662,8 @@ int main(void)
         cmocka_unit_test(kept_pages_decay),
         cmocka_unit_test(huge_pages),
         cmocka_unit_test(huge_pages_ahead),
+        cmocka_unit_test(huge_pages_in_gaps),
+        cmocka_unit_test(huge_pages_on_and_off),
         cmocka_unit_test(no_address_space),
         cmocka_unit_test(pages_move_between_classes),
         cmocka_unit_test(waste_uniform),
