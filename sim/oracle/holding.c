@@ -255,6 +255,19 @@ static bool is_kept_with_gap(struct crdt *crdt, const struct entry *entry)
     return k.note.is_behind && (!evicted_is_allowed(&k) || process->has_kept_gap);
 }
 
+/* A store that has only the gap of a key misses changes to it, as a node in doubt does, until a repair. */
+static void note_bare_gap(void *context, uint8_t db, struct slice name)
+{
+    struct holdings *h = context;
+    struct partition *partition = h->crdt->partition;
+    struct entry entry;
+    struct open_key k;
+    entry_find(&entry, partition,
+               &(struct key){.name = name, .hash = key_hash(partition->env, name), .db = db});
+    key_open_entry(&k, h->crdt, &entry);
+    h->may_lack |= k.note.is_behind && !key_has_entries(&k) && k.expiry.at_ms == EXPIRY_NONE;
+}
+
 static void put_piece(void *text, struct slice piece)
 {
     put(text, piece.ptr, piece.len);
@@ -350,6 +363,8 @@ struct holdings *holding_of_node(const struct process *process, unsigned partiti
     for (unsigned db = 0; db < keys->databases; db++) {
         uint64_t cursor = 0;
         h->db = (uint8_t)db;
+        do cursor = h->may_lack ? 0 : side_scan_notes(h->crdt, h->db, cursor, note_bare_gap, h);
+        while (cursor);
         if (!partition_keys(keys, h->db)) continue;
         do cursor = partition_scan(keys, h->db, cursor, read_entry, h);
         while (cursor);

@@ -340,13 +340,16 @@ static struct key_count count_keys(struct run *run, uint64_t nodes)
 }
 
 /* The replies of these nodes together count each key once. Nothing is written, so the number can only
- * fall. */
+ * fall, unless a repair brings evicted keys back. */
 static void check_key_count(struct run *run, uint64_t nodes)
 {
-    const uint64_t most = count_keys(run, nodes).most;
+    const struct key_count before = count_keys(run, nodes);
     uint64_t shown = 0;
     FOR_RUNNING(m, run) shown += nodes & process_bit(m) ? app_demand(m, "DBSIZE")->numbers[0] : 0;
-    const uint64_t least = count_keys(run, nodes).least;
+    const struct key_count after = count_keys(run, nodes);
+    const bool has_risen = after.least > before.least && run->plan.settings.eviction;
+    const uint64_t least = has_risen ? before.least : after.least;
+    const uint64_t most = has_risen ? after.most : before.most;
     run->result.counts.checked[ORACLE_CONTENTS]++;
     if (shown < least || shown > most)
         run_fail(run, ORACLE_CONTENTS, NULL,
