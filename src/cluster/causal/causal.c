@@ -264,6 +264,7 @@ static void end_job(struct cluster_thread *t, struct causal_job *job)
     if (!is_repair || t->causal->state == CAUSAL_CLOSING) return;
     t->causal->retry_us = t->now_us + RETRY_US;
     if (outcome == CAUSAL_DONE) t->causal->failures = 0;
+    if (outcome == CAUSAL_DONE && t->repair.link) credit_end_pause(t->repair.link);
     if (outcome == CAUSAL_STALE && is_repairing(t)) miss_target(t);
     if (outcome == CAUSAL_BROKEN) stop_serving(t, CAUSAL_JOIN_FAILED);
 }

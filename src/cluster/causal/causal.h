@@ -9,7 +9,7 @@
  * has begun after the last of them is the *target*: it covers the causes of all that they bring. One job
  * joins them, with the frames that reach the target. If those are lost or too many, the exchanges are
  * refreshed. That takes only the keys that have changed since, so each attempt needs fewer frames than the
- * one before.
+ * one before. If that does not help, the source is asked to pause its writes.
  *
  * At its start a node catches up as other nodes do (repair/pass.c), without serving. It goes back to that
  * only if it cannot use its disk for a large repair, or a join fails halfway:

@@ -173,12 +173,21 @@ static void park(struct cluster_thread *t)
     pass->refreshed_us = t->now_us;
 }
 
+/* From the second time on, the source is asked to pause its writes. The pauses get rarer, so that a line which
+ * is too slow for them does not keep stopping clients. */
 void repair_pass_restart(struct cluster_thread *t)
 {
+    struct repair_pass *pass = &t->repair;
+    if (pass->is_overtaken && t->now_us >= pass->may_pause_us) {
+        const int64_t gap_us = PAUSE_GAP_LEAST_US + t->now_us - pass->began_us;
+        pass->may_pause_us = t->now_us + (gap_us < PAUSE_GAP_MOST_US ? gap_us : PAUSE_GAP_MOST_US);
+        credit_pause(pass->link);
+    }
+    pass->is_overtaken = true;
     park(t);
-    t->repair.tried = (struct bitmap256){0};
-    t->repair.round = 0;
-    t->repair.has_stalled = true;
+    pass->tried = (struct bitmap256){0};
+    pass->round = 0;
+    pass->has_stalled = true;
 }
 
 void repair_pass_fail(struct cluster_thread *t)
@@ -353,19 +362,6 @@ struct vector_report *repair_pass_staged_report(const struct cluster_thread *t)
     return bitmap_covers(pass->tried, shared_load(&check->todo)) ? report : NULL;
 }
 
-/* The pauses get rarer, so that a line which is too slow for them does not keep stopping clients. */
-static void refresh_for_tie(struct cluster_thread *t)
-{
-    struct repair_pass *pass = &t->repair;
-    if (pass->is_overtaken && t->now_us >= pass->may_pause_us) {
-        const int64_t gap_us = PAUSE_GAP_LEAST_US + t->now_us - pass->began_us;
-        pass->may_pause_us = t->now_us + (gap_us < PAUSE_GAP_MOST_US ? gap_us : PAUSE_GAP_MOST_US);
-        credit_pause(pass->link);
-    }
-    pass->is_overtaken = true;
-    repair_pass_restart(t);
-}
-
 static void join_tied(struct cluster_thread *t)
 {
     struct repair_pass *pass = &t->repair;
@@ -377,7 +373,7 @@ static void join_tied(struct cluster_thread *t)
     /* 0.5.0 cannot pause, and ties only large operations. These must not keep its writes away for ever. */
     const bool can_wait = pass->link->protocol >= PROTOCOL_0_6 || !pass->is_overtaken;
     if (pass->tie > ties_reach(log, position) && can_wait && !MUTANT(join_precedes_tie)) {
-        if (log->report && pass->tie <= vectors_own_position(log->report)) refresh_for_tie(t);
+        if (log->report && pass->tie <= vectors_own_position(log->report)) repair_pass_restart(t);
         return;
     }
     if (t->shared->is_causal && !causal_count_join(t->shared, log->node)) return;
