@@ -9,6 +9,7 @@
 #include "base/hash.h"
 #include "shard/node.h"
 #include "sim/oracle/litmus.h"
+#include "sim/verify/limits.h"
 
 #define SECOND_US    INT64_C(1000000)
 #define NIGHT_MIN_US (360 * SECOND_US)

@@ -17,10 +17,7 @@
 #ifndef WEFT_TYPES_LIMITS_H
 #define WEFT_TYPES_LIMITS_H
 
-#include <stddef.h>
 #include <stdint.h>
-
-struct prng;
 
 /* L(name, as shipped and most, least, what it is) */
 #define LIMITS(L)                                                                                            \
@@ -82,13 +79,8 @@ struct type_limits {
 };
 #undef LIMIT_FIELD
 
-/* Draws limits that go together: all as shipped, all at their least, or each on its own. */
-void type_limits_draw(struct type_limits *limits, struct prng *prng);
-void type_limits_least(struct type_limits *limits);
 /* From now on, in a build with -DWEFT_SIM; nothing may be stored yet. NULL: as shipped. */
 void type_limits_choose(const struct type_limits *limits);
-/* "name value name value ...", those that are not as shipped. */
-void type_limits_describe(const struct type_limits *limits, char *text, size_t size);
 
 #ifdef WEFT_SIM
 

@@ -7,8 +7,7 @@
 
 #include <stdio.h>
 
-#include "base/prng.h"
-#include "types/limits.h"
+#include "sim/verify/limits.h"
 
 #ifdef WEFT_SIM
 enum { LIMITS_ROUNDS = 6 };
