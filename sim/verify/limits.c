@@ -15,7 +15,7 @@ static uint32_t draw(struct prng *prng, uint32_t most, uint32_t least)
 
 void type_limits_least(struct type_limits *limits)
 {
-#define LEAST(name, most, least, what) .name = least,
+#define LEAST(name, most, least, what) .name = (least),
     *limits = (struct type_limits){LIMITS(LEAST)};
 #undef LEAST
 }
@@ -23,7 +23,7 @@ void type_limits_least(struct type_limits *limits)
 void type_limits_draw(struct type_limits *limits, struct prng *prng)
 {
     uint64_t way = prng_below(prng, 8);
-#define MOST(name, most, least, what) .name = most,
+#define MOST(name, most, least, what) .name = (most),
     if (way == 0) *limits = (struct type_limits){LIMITS(MOST)};
 #undef MOST
     if (way == 1) type_limits_least(limits);

@@ -191,7 +191,7 @@ static void take_record(struct forward_shard *own, const struct transit_batch *b
         window_take_reply(own, source, kind, reader);
 }
 
-/* `is_held`: only its departures count now. They count again in their turn, since a request may precede them. */
+/* `is_held`: only its departures count. They count again in their turn, as a request may precede them. */
 static void take_batch(struct forward_shard *own, const struct transit_batch *batch, bool is_held)
 {
     struct forward_source source = {

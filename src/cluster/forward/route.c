@@ -509,8 +509,8 @@ enum service_forward route_command(struct shard *shard, struct session *session,
     struct forward_client *client = forward_attach(own, session);
     session->out.resp = session->resp;
     if (!client) return reject(own, session, &call, "OOM There is no memory to route the command");
-    /* Its client may have left, or have got an error. Its node reports that before it answers a round. */
     const bool is_abandoned = UNLIKELY(client->proxy.is_late) && session->flags & SESSION_PEER_END;
+    /* Its client may have left, or have got an error. Its node reports that before it answers a round. */
     if (uses_keys &&
         (is_abandoned || (UNLIKELY(client->proxy.doubt.number != 0) &&
                           !syncs_has_answered(own, client->proxy.source.node, client->proxy.doubt))))

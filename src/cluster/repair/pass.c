@@ -173,8 +173,8 @@ static void park(struct cluster_thread *t)
     pass->refreshed_us = t->now_us;
 }
 
-/* From the second time on, the source is asked to pause its writes. The pauses get rarer, so that a line which
- * is too slow for them does not keep stopping clients. */
+/* From the second time on, the source is asked to pause its writes. The pauses get rarer, so that a line
+ * which is too slow for them does not keep stopping clients. */
 void repair_pass_restart(struct cluster_thread *t)
 {
     struct repair_pass *pass = &t->repair;
