@@ -5,10 +5,12 @@
 
     PEERS     names of tools/peers.sh, programs in PATH or paths; "none". Default: "redis valkey", the newest ones
     SET       quick (default) or full: how much of each section
-    SECTIONS  of: lead topologies speed memory shards scale growth idle types streams. Default: lead topologies
-              memory scale idle, and all if full
+    SECTIONS  of: lead topologies writes speed memory shards scale growth idle types streams. Default: lead topologies
+              writes memory scale idle, and all if full
     LOADS     groups of lead, of: strings types 20KB 64KB 1MB 8MB cache bits hll shards light. Default: all
     TOPOLOGIES, TRANSPORTS    of that section. Default: all four, and "tcp tls"
+    COMMANDS, VARIANTS        of writes, which also obeys TOPOLOGIES: names of bench/write_cases.py, and of: small new
+              large multi script full. Default: every command; small, and all variants if full
     ROUNDS    interleaved rounds per figure, of which the median counts [3]
     SECONDS   length of one slice [2]
     OLD       another weft-server, to be measured in lead and shards; and in scale, if a weft-bench stands beside it
@@ -18,6 +20,8 @@ Sections:
     lead      CPU for a request and p99 beside the better peer, under the loads of bench/loads.py
     topologies  CPU, requests/s and latency without a pipeline, on each topology with its defaults and on the first
               peer with as many copies
+    writes    CPU of all nodes for every write command and for applications' patterns, on each topology beside the first
+              peer, and the ten worst ratios
     speed     server CPU ns per operation, requests/s, latency: GET and SET at P=1/16/64, 64 B, 512 B, 1 MB, uniform
               and Zipf
     memory    bytes per key and per element: growth of RSS and of used_memory over a filled server
@@ -46,6 +50,7 @@ import time
 import loads
 import servers
 import topologies as by_topology
+import writes as by_write
 from servers import Server, Spec, weft_spec
 
 OUT = os.path.join(servers.ROOT, 'build', 'bench')
@@ -543,8 +548,23 @@ def topologies(specs, peers):
     save('topologies', results)
 
 
-SECTIONS = {f.__name__: f for f in (lead, topologies, speed, memory, shards, scale, growth, idle, types, streams)}
-QUICK = ['lead', 'topologies', 'memory', 'scale', 'idle']
+def writes(specs, peers):
+    peer = next((spec for spec in specs if not spec.is_weft), None)
+    if not peer:
+        print('\n## Writes: there is no peer to compare with')
+        return
+    header = ['load', 'topology', 'weft', peer.name, 'ratio']
+    results = []
+    for some in by_write.measure(peer, SLICE_S / 2, FULL):
+        results += some
+        print_table('Writes: CPU us of all servers for a step', header, [result.row() for result in some])
+    print_table('Writes: the ten worst', header, [result.row() for result in by_write.worst(results, 10)])
+    save('writes', [vars(result) for result in results])
+
+
+SECTIONS = {f.__name__: f for f in (lead, topologies, writes, speed, memory, shards, scale, growth, idle, types,
+                                    streams)}
+QUICK = ['lead', 'topologies', 'writes', 'memory', 'scale', 'idle']
 
 
 def main():

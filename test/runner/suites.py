@@ -80,6 +80,8 @@ QUICK = [
     waiting('shared-settings', 'test/blackbox/cluster/shared_settings_test.py --server {server} --shards 2'),
     waiting('slots', 'test/blackbox/cluster/slots_test.py --server {server} --shards 2'),
     # commands
+    busy('bench-writes', 'test/blackbox/commands/bench_writes_test.py --server {server} --shards 2',
+         covers=('bench/write',)),
     busy('bloom', 'test/blackbox/commands/bloom_test.py --server {server} --shards 2', covers=('src/bloom/',)),
     busy('debug', 'test/blackbox/commands/debug_test.py --server {server} --shards 2'),
     busy('hash-set', 'test/blackbox/commands/hash_set_test.py --server {server} --shards 2'),
