@@ -142,11 +142,11 @@ static void join_runs(struct hll *hll, uint32_t offset)
     }
 }
 
-static enum hll_result raise_dense(struct hll *hll, struct hll_rank rank)
+static enum hll_result raise_dense(uint8_t *dense, struct hll_rank rank)
 {
     struct hll_patch patch;
-    if (!hll_dense_raise(hll_string(hll), rank, &patch)) return HLL_SAME;
-    memcpy(hll->bytes + patch.offset, patch.bytes, patch.len);
+    if (!hll_dense_raise((struct slice){(const char *)dense, HLL_DENSE_LEN}, rank, &patch)) return HLL_SAME;
+    memcpy(dense + patch.offset, patch.bytes, patch.len);
     return HLL_CHANGED;
 }
 
@@ -169,7 +169,7 @@ static enum hll_result raise_sparse(struct hll *hll, struct hll_rank rank, uint6
     uint32_t size = (uint32_t)(to - codes);
     if (sparse_max > HLL_SPARSE_LEN_MAX) sparse_max = HLL_SPARSE_LEN_MAX; /* corrupt ones would grow on */
     if (size > run.size && hll->len + size - run.size > sparse_max)
-        return hll_make_dense(hll) ? raise_dense(hll, rank) : HLL_CORRUPT;
+        return hll_make_dense(hll) ? raise_dense(hll->bytes, rank) : HLL_CORRUPT;
     memmove(hll->bytes + at + size, hll->bytes + end, hll->len - end);
     memcpy(hll->bytes + at, codes, size);
     hll->len += size - run.size;
@@ -202,7 +202,7 @@ enum hll_result hll_raise(struct hll *hll, struct hll_rank rank, uint64_t sparse
         if (rank.rank <= VALUE_MAX) return raise_sparse(hll, rank, sparse_max);
         if (!hll_make_dense(hll)) return HLL_CORRUPT;
     }
-    return raise_dense(hll, rank);
+    return raise_dense(hll->bytes, rank);
 }
 
 void hll_pack(struct hll *hll, const uint8_t *registers)
@@ -239,6 +239,23 @@ static uint8_t *put_runs(uint8_t *to, uint8_t value, uint32_t len)
     return put_run(to, value, len);
 }
 
+/* Returns the end of the one-byte codes from `at` on that need no new encoding: each differs in value from
+ * the one before. They cover at most `most` registers. `last` is the run before them, and then their last. */
+static const uint8_t *skip_runs(const uint8_t *at, const uint8_t *end, uint32_t *most, uint32_t *used,
+                                struct hll_run *last)
+{
+    for (; at < end && (*at & 0xc0) != 0x40; at++) {
+        const uint32_t is_set = -(uint32_t)(*at >> 7);
+        const uint32_t len = (*at & (63U >> (is_set & 4))) + 1;
+        const uint8_t value = (uint8_t)(((*at >> 2) - 31) & is_set);
+        if (len > *most || value == last->value) break;
+        *most -= len;
+        *used += len & is_set;
+        *last = (struct hll_run){len, value, 1};
+    }
+    return at;
+}
+
 /* Merges two sparse encodings run by run, so the cost follows their lengths and not the register count. */
 static enum hll_result join_sparse(struct hll *hll, struct slice other)
 {
@@ -247,9 +264,23 @@ static enum hll_result join_sparse(struct hll *hll, struct slice other)
     uint32_t my_offset = HLL_HEADER_LEN, their_offset = HLL_HEADER_LEN, used = 0;
     enum hll_result result = HLL_SAME;
     for (uint32_t left = HLL_REGISTERS; left > 0;) {
-        if (!mine.len && !hll_run_next(hll_string(hll), &my_offset, &mine)) return HLL_CORRUPT;
         if (!theirs.len && !hll_run_next(other, &their_offset, &theirs)) return HLL_CORRUPT;
-        if (mine.len > left || theirs.len > left) return HLL_CORRUPT;
+        if (theirs.len > left) return HLL_CORRUPT;
+        if (!mine.len && !theirs.value) {
+            const uint8_t *from = hll->bytes + my_offset;
+            struct hll_run last = pending;
+            uint32_t rest = theirs.len - 1;
+            const uint32_t size =
+                (uint32_t)(skip_runs(from, hll->bytes + hll->len, &rest, &used, &last) - from);
+            if (used > HLL_JOIN_USED_MAX) return join_registers(hll, other);
+            if (size) to = mempcpy(put_runs(to, pending.value, pending.len), from, size - 1);
+            pending = last;
+            my_offset += size;
+            left -= theirs.len - 1 - rest;
+            theirs.len = rest + 1;
+        }
+        if (!mine.len && !hll_run_next(hll_string(hll), &my_offset, &mine)) return HLL_CORRUPT;
+        if (mine.len > left) return HLL_CORRUPT;
         const uint32_t len = mine.len < theirs.len ? mine.len : theirs.len;
         const uint8_t value = mine.value > theirs.value ? mine.value : theirs.value;
         used += value ? len : 0;
@@ -271,26 +302,32 @@ static enum hll_result join_sparse(struct hll *hll, struct slice other)
     return result;
 }
 
-/* Touches only the registers that `sparse` has set. */
-static enum hll_result join_to_dense(struct hll *hll, struct slice sparse)
+bool hll_joins_in_place(struct slice string, struct slice other)
+{
+    struct hll_run run;
+    uint32_t index = 0, offset = HLL_HEADER_LEN;
+    if (!hll_is(string) || !hll_is_dense(string) || hll_is_dense(other)) return false;
+    while (index < HLL_REGISTERS && hll_run_next(other, &offset, &run)) index += run.len;
+    return index == HLL_REGISTERS && offset == other.len;
+}
+
+enum hll_result hll_join_in_place(uint8_t *dense, struct slice sparse)
 {
     enum hll_result result = HLL_SAME;
     struct hll_run run;
-    uint32_t index = 0, offset = HLL_HEADER_LEN;
-    for (; hll_run_next(sparse, &offset, &run); index += run.len) {
-        if (run.len > HLL_REGISTERS - index) return HLL_CORRUPT;
+    dense[HLL_CACHE_MARK] |= HLL_CACHE_MARKED;
+    for (uint32_t index = 0, offset = HLL_HEADER_LEN; hll_run_next(sparse, &offset, &run); index += run.len)
         for (uint32_t i = 0; i < run.len && run.value; i++)
-            if (raise_dense(hll, (struct hll_rank){(uint16_t)(index + i), run.value}) == HLL_CHANGED)
+            if (raise_dense(dense, (struct hll_rank){(uint16_t)(index + i), run.value}) == HLL_CHANGED)
                 result = HLL_CHANGED;
-    }
-    return index == HLL_REGISTERS && offset == sparse.len ? result : HLL_CORRUPT;
+    return result;
 }
 
 enum hll_result hll_join(struct hll *hll, struct slice other)
 {
     hll_drop_cache(hll);
-    if (hll_is_dense(other)) return join_registers(hll, other);
-    return hll_is_dense(hll_string(hll)) ? join_to_dense(hll, other) : join_sparse(hll, other);
+    const bool is_sparse = !hll_is_dense(hll_string(hll)) && !hll_is_dense(other);
+    return is_sparse ? join_sparse(hll, other) : join_registers(hll, other);
 }
 
 /* ---- the estimate ---- */

@@ -80,6 +80,10 @@ enum hll_result hll_raise(struct hll *hll, struct hll_rank rank, uint64_t sparse
  * registers are used. HLL_CORRUPT: one of them is, and `hll` is of no use now. */
 #define HLL_JOIN_USED_MAX 994u /* so 3000 bytes, which is what Redis allows, are enough for a sparse one */
 enum hll_result hll_join(struct hll *hll, struct slice other);
+/* The same join without a copy, for a dense string and a valid sparse one. It touches only the registers that
+ * the sparse one has set. */
+bool hll_joins_in_place(struct slice string, struct slice other);
+enum hll_result hll_join_in_place(uint8_t *dense, struct slice sparse);
 /* False: corrupt, and as it was. */
 bool hll_make_dense(struct hll *hll);
 /* Makes it a dense one with these registers, whatever it was. */

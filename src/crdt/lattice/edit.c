@@ -34,8 +34,12 @@ bool edit_read(struct slice payload, struct edit *edit)
 static void apply_union(struct slice registers, struct buffer *text, bool exists)
 {
     struct hll hll;
-    hll_init(&hll);
     if (MUTANT(pfadd_replaces)) exists = false;
+    if (exists && hll_joins_in_place(buffer_contents(text), registers)) {
+        hll_join_in_place((uint8_t *)text->begin, registers);
+        return;
+    }
+    hll_init(&hll);
     if (exists && (!hll_is(buffer_contents(text)) || !hll_load(&hll, buffer_contents(text)))) return;
     if (hll_join(&hll, registers) == HLL_CORRUPT) return;
     buffer_truncate(text, 0);

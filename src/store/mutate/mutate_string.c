@@ -176,28 +176,6 @@ int mutate_string_set_raw(struct entry *entry, struct slice value, int64_t deadl
     return set_value(entry, value, &shape, deadline_ms);
 }
 
-int mutate_string_join(struct entry *entry, struct slice registers, enum hll_result *result)
-{
-    char scratch[NUMBER_I64_MAX + 1];
-    struct hll hll;
-    struct slice old = entry->item ? entry_string(entry, scratch) : SLICE("");
-    int64_t deadline_ms = entry->item ? item_deadline(entry->item) : ITEM_NO_DEADLINE;
-    *result = HLL_CORRUPT;
-    if (!entry->item)
-        hll_init(&hll);
-    else if (!hll_is(old) || !hll_load(&hll, old))
-        return VALUE_OK;
-    *result = hll_join(&hll, registers);
-    if (*result == HLL_CORRUPT) return VALUE_OK;
-    struct slice joined = hll_string(&hll);
-    struct shape shape = shape_raw(joined);
-    entry_adds(entry, SLICE(""));
-    if (!slice_equal(joined, old) && store_value(entry, joined, &shape, deadline_ms) != VALUE_OK)
-        return VALUE_NO_MEMORY;
-    entry_emit(entry, RECORD_STRING_JOIN, &registers, 1);
-    return VALUE_OK;
-}
-
 /* Room for growth, as sds: double up to 1 MiB, then 1 MiB more. */
 static size_t grown_capacity(size_t len)
 {
@@ -269,6 +247,36 @@ static uint8_t *make_editable(struct entry *entry, size_t offset, size_t len)
     large.len = (uint32_t)len;
     memcpy(entry->value.bytes, &large, sizeof large);
     return bytes;
+}
+
+int mutate_string_join(struct entry *entry, struct slice registers, enum hll_result *result)
+{
+    char scratch[NUMBER_I64_MAX + 1];
+    struct hll hll;
+    struct slice old = entry->item ? entry_string(entry, scratch) : SLICE("");
+    int64_t deadline_ms = entry->item ? item_deadline(entry->item) : ITEM_NO_DEADLINE;
+    *result = HLL_CORRUPT;
+    if (hll_joins_in_place(old, registers)) {
+        entry_adds(entry, SLICE(""));
+        uint8_t *dense = make_editable(entry, 0, old.len);
+        if (!dense) return VALUE_NO_MEMORY;
+        *result = hll_join_in_place(dense, registers);
+        entry_emit(entry, RECORD_STRING_JOIN, &registers, 1);
+        return VALUE_OK;
+    }
+    if (!entry->item)
+        hll_init(&hll);
+    else if (!hll_is(old) || !hll_load(&hll, old))
+        return VALUE_OK;
+    *result = hll_join(&hll, registers);
+    if (*result == HLL_CORRUPT) return VALUE_OK;
+    struct slice joined = hll_string(&hll);
+    struct shape shape = shape_raw(joined);
+    entry_adds(entry, SLICE(""));
+    if (!slice_equal(joined, old) && store_value(entry, joined, &shape, deadline_ms) != VALUE_OK)
+        return VALUE_NO_MEMORY;
+    entry_emit(entry, RECORD_STRING_JOIN, &registers, 1);
+    return VALUE_OK;
 }
 
 static int write_as(struct entry *entry, enum record_op op, uint64_t offset, struct slice bytes,

@@ -157,6 +157,26 @@ static void sparse_unions_have_one_encoding(void **state)
     }
 }
 
+static void a_join_in_place_gives_the_same_bytes(void **state)
+{
+    static struct hll dense, expected, added;
+    hll_init(&dense);
+    assert_false(hll_joins_in_place(hll_string(&dense), hll_string(&dense)));
+    assert_true(hll_make_dense(&dense));
+    assert_false(hll_joins_in_place(hll_string(&dense), hll_string(&dense)));
+    assert_false(hll_joins_in_place(hll_string(&dense), SLICE("HYLL\1...........\x7f\xfe")));
+    assert_false(hll_joins_in_place(hll_string(&dense), SLICE("HYLL\1...........\x7f\xff\x80")));
+    for (uint64_t round = 0; round < 200; round++) {
+        hll_init(&added);
+        for (uint64_t i = 0; i < round % 7; i++) hll_raise(&added, rank_of_number(round / 2 * 7 + i), 3000);
+        expected = dense;
+        assert_true(hll_joins_in_place(hll_string(&dense), hll_string(&added)));
+        assert_int_equal(hll_join_in_place(dense.bytes, hll_string(&added)),
+                         hll_join(&expected, hll_string(&added)));
+        assert_true(slice_equal(hll_string(&dense), hll_string(&expected)));
+    }
+}
+
 static void estimates_are_near(void **state)
 {
     struct hll hll;
@@ -223,6 +243,7 @@ int main(void)
         cmocka_unit_test(merging_keeps_the_greater),
         cmocka_unit_test(joining_counts_what_both_counted),
         cmocka_unit_test(sparse_unions_have_one_encoding),
+        cmocka_unit_test(a_join_in_place_gives_the_same_bytes),
         cmocka_unit_test(estimates_are_near),
         cmocka_unit_test(hostile_strings),
     };
