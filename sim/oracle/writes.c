@@ -232,7 +232,13 @@ static void take_change(struct process *process, struct crdt *crdt, struct slice
                      "node %d makes a dot that is not newer than all it has seen", process->index);
     check_clock(process, crdt);
     cell_init(&cell, crdt->origins);
-    if (!short_is(bytes)) change_read(&reader, &change, &cell);
+    if (!short_is(bytes)) {
+        change_read(&reader, &change, &cell);
+    } else if (crdt->is_applying) { /* an element of a value that is stored whole, which has no record */
+        struct short_change element;
+        short_read_own(bytes, &element);
+        short_expand(&element, &change, &cell);
+    }
     write.sets_ttl = change.dot && change.expiry.dot == change.dot;
     write.expires_at_ms = change.expiry.at_ms;
     if (crdt->is_applying) {

@@ -3,7 +3,7 @@
  * list that has run out of positions.
  *
  * It is one change that replaces the key, and one for each element. */
-#include "crdt/partition/internal.h"
+#include "crdt/partition/shortcut/shortcut.h"
 
 #include "base/mutant.h"
 #include "crdt/partition/large/removed.h"
@@ -24,9 +24,25 @@ void capture_defer(struct open_key *k)
     write_string(deferred, k->key.name);
 }
 
-static void gather_name(void *context, struct slice name, const struct shown *shown)
+struct rewriting {
+    struct crdt *crdt;
+    bool is_plain;              /* its elements have short changes, and none is in the side table */
+    struct short_change change; /* for each element in turn */
+    struct buffer names;        /* of the elements that need a join */
+};
+
+/* An element whose metadata has the size of a dot only needs its new one. */
+static void write_or_gather(void *context, struct slice name, const struct shown *shown)
 {
-    write_string(context, name);
+    struct rewriting *rewriting = context;
+    struct short_change *change = &rewriting->change;
+    if (!rewriting->is_plain || shown->meta.len != sizeof change->dot) {
+        write_string(&rewriting->names, name);
+        return;
+    }
+    short_capture_element(rewriting->crdt, change, name, shown);
+    if (MUTANT(copy_sends_no_field_ttl)) change->form = SHORT_WRITE;
+    short_emit(rewriting->crdt, change);
 }
 
 /* The old metadata is void, so the cell is not read: it is empty before the change. */
@@ -44,7 +60,6 @@ static void rewrite_element(struct open_key *k, enum item_type type, struct slic
     cell_add(&left, &(struct cell_entry){.kind = CELL_VALUE, .dot = change.dot, .value = shown.cell.value});
     if (cell_type_of(type)->has_element_ttls)
         left.expiry = (struct expiry){dot_time(change.dot), change.dot, shown.cell.expires_at_ms};
-    if (MUTANT(copy_sends_no_field_ttl)) left.expiry.at_ms = EXPIRY_NONE;
     cells_get_hidden(k, type, name, &mine);
     capture_change(k, &change, &mine);
     cell_free(&mine);
@@ -53,12 +68,22 @@ static void rewrite_element(struct open_key *k, enum item_type type, struct slic
 void rewrite_elements(struct open_key *k)
 {
     const enum item_type type = item_type(k->entry->item);
-    struct buffer names = {0};
-    shown_each(k, gather_name, &names);
-    k->failed |= names.failed;
-    for (struct reader reader = reader_of(buffer_contents(&names)); !k->failed && reader_has_more(&reader);)
-        rewrite_element(k, type, read_string(&reader));
-    buffer_free(&names);
+    struct buffer expiry = {0};
+    expiry_write(k->expiry, &(struct cell_shown){0}, &expiry);
+    struct rewriting all = {.crdt = k->crdt,
+                            .is_plain = type != ITEM_STREAM && !expiry.failed && !key_has_side_cells(k) &&
+                                        !cells_has_other_types(k, type),
+                            .change = {.type = type,
+                                       .db = k->key.db,
+                                       .key = k->key.name,
+                                       .expiry = buffer_contents(&expiry),
+                                       .at_ms = k->expiry.at_ms}};
+    if (!k->failed) shown_each(k, write_or_gather, &all);
+    k->failed |= all.names.failed;
+    for (struct reader names = reader_of(buffer_contents(&all.names)); !k->failed && reader_has_more(&names);)
+        rewrite_element(k, type, read_string(&names));
+    buffer_free(&all.names);
+    buffer_free(&expiry);
 }
 
 void rewrite_key(struct open_key *k)

@@ -110,6 +110,9 @@ static inline void short_tell_watch(struct crdt *crdt, const struct entry *entry
 /* ---- the two ways. False: they decline, and have changed nothing ---- */
 
 bool short_capture(struct crdt *crdt, struct entry *entry, const struct record *record);
+/* Gives the element a new dot in place of its one dot, and completes the change. */
+void short_capture_element(struct crdt *crdt, struct short_change *change, struct slice name,
+                           const struct shown *shown);
 bool short_counts(const struct crdt *crdt, const struct item *item); /* would it capture an INCR? */
 /* Between crdt_enter() and crdt_leave(). The partition has seen all that crdt->their_seen covers. */
 bool short_apply(struct crdt *crdt, const struct short_change *change);

@@ -48,19 +48,25 @@ static bool capture_add(struct crdt *crdt, struct entry *entry, const struct pla
     return true;
 }
 
+void short_capture_element(struct crdt *crdt, struct short_change *change, struct slice name,
+                           const struct shown *shown)
+{
+    change->field_at_ms = shown->cell.expires_at_ms;
+    change->form = change->field_at_ms == EXPIRY_NONE ? SHORT_WRITE : SHORT_EXPIRING;
+    change->dot = crdt_next_dot(crdt);
+    change->name = name;
+    change->value = shown->cell.value;
+    memcpy((char *)shown->meta.ptr, &change->dot, sizeof change->dot);
+}
+
 static bool capture_element(struct crdt *crdt, struct entry *entry, const struct record *record,
                             struct short_change *change)
 {
     struct shown shown;
-    uint64_t old;
     CHECK(shown_find_in(&entry->value, change->type, record->args[0], &shown));
-    if (!short_plain_dot(shown.meta, &old)) return false;
-    change->field_at_ms = shown.cell.expires_at_ms;
-    change->form = change->field_at_ms == EXPIRY_NONE ? SHORT_WRITE : SHORT_EXPIRING;
-    change->dot = crdt_next_dot(crdt);
-    change->name = record->args[0];
-    if (change->type != ITEM_SET) change->value = record->args[1];
-    memcpy((char *)shown.meta.ptr, &change->dot, sizeof change->dot);
+    if (shown.meta.len != sizeof change->dot) return false;
+    shown.cell.value = change->type == ITEM_SET ? SLICE("") : record->args[1];
+    short_capture_element(crdt, change, record->args[0], &shown);
     return true;
 }
 
