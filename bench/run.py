@@ -50,7 +50,6 @@ import time
 import loads
 import servers
 import topologies as by_topology
-import writes as by_write
 from servers import Server, Spec, weft_spec
 
 OUT = os.path.join(servers.ROOT, 'build', 'bench')
@@ -549,6 +548,7 @@ def topologies(specs, peers):
 
 
 def writes(specs, peers):
+    import writes as by_write  # not at the top: for some importers of this file, `topologies` is that of test/support
     peer = next((spec for spec in specs if not spec.is_weft), None)
     if not peer:
         print('\n## Writes: there is no peer to compare with')
